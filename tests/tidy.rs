@@ -41,6 +41,7 @@ const SERVER_CRATES: [&str; 4] = ["rocksdb", "onggi-storage-engine", "onggi-clus
 const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/regions/src/drive/sync_job.rs", 3),
     ("cluster/regions/src/mirror/sender.rs", 1),
+    ("cluster/regions/src/sender/offsite.rs", 1),
     ("cluster/regions/src/sender/tasks.rs", 1),
     ("cluster/src/client.rs", 1),
     ("cluster/src/client/bucket_steps.rs", 1),

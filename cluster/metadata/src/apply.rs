@@ -146,6 +146,9 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::SetMasterKeys(record) => crate::master_keys::set(draft, record),
         SystemChange::ChangeNamedKey { name, change } => named_key::change(draft, name, change),
         SystemChange::ChangeRemote(change) => crate::remote::change(draft, change),
+        SystemChange::AssignMirror { remote, mirror } => {
+            replication::apply::mirror::assign(draft, *remote, mirror.as_ref())
+        }
         SystemChange::SetDialect { dialect, expected } => crate::dialect::set(draft, *dialect, *expected),
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),
         SystemChange::ChangePerson(change) => account::person::change(draft, change),
@@ -374,6 +377,7 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
         }
         OwnerChange::ChangeMarks { bucket, change } => replication::apply::change_marks(draft, owner, *bucket, change),
         OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
+        OwnerChange::SettleMirror(settle) => replication::apply::mirror::settle(draft, owner, settle),
         OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
         OwnerChange::MirrorBucket { mirror, policy_level } => {
             region::accounts::mirror_bucket(draft, owner, mirror, *policy_level)

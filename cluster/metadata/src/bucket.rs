@@ -96,6 +96,10 @@ pub struct BucketRecord {
     /// Whether a lifecycle rule can move a version as soon as it is written. Writes only look up the rules if so.
     #[since(level = 4)]
     pub has_immediate_transitions: bool,
+    /// Whether a replication rule names or has named a remote. Changes of objects then read the rules, even without
+    /// versioning.
+    #[since(level = 4)]
+    pub has_mirror: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -177,6 +181,7 @@ impl BucketRecord {
             range: None,
             default_class: StorageClass::Standard,
             has_immediate_transitions: false,
+            has_mirror: false,
         }
     }
 
@@ -385,8 +390,9 @@ fn set_object_lock(
     Ok(())
 }
 
+/// Returns whether a rule sends versions. Mirrors get none, so they do not count.
 fn is_replicated(bucket: &BucketDraft<'_, '_>) -> bool {
-    bucket.rules.as_ref().is_some_and(|rules| !rules.rules.is_empty())
+    bucket.rules.as_ref().is_some_and(|rules| rules.rules.iter().any(|rule| !rule.is_mirror()))
 }
 
 /// Stores the bucket policy. `level` determines the actions that its wildcards cover

@@ -225,15 +225,10 @@ static TABLE: &[Row] = &[
     row(
         "the name of the region",
         REGION_NAME_BYTES,
-        &[
-            "NewRegion.name",
-            "UpdateRegion.name",
-            "RemoveRegion.name",
-            "AgreeAccounts.region",
-            "ReportAccounts.region",
-            "Destination.region",
-        ],
+        &["NewRegion.name", "UpdateRegion.name", "RemoveRegion.name", "AgreeAccounts.region", "ReportAccounts.region"],
     ),
+    row("the region or remote of the destination", "remote:".len() + REGION_NAME_BYTES, &["Destination.region"]),
+    row("the id of the upload at the remote", 4096, &["MirrorUploadRecord.id"]),
     row("the list of the region's addresses", REGION_URLS * (HOST_PORT_BYTES + 9), &["NewRegion.urls"]),
     row(
         "the name of the notification target",
@@ -257,6 +252,7 @@ static TABLE: &[Row] = &[
         &[
             "AccountsReport.refusal",
             "SettleOutbox.refusal",
+            "SettleMirror.refusal",
             "SentSettings.refusal",
             "GivenUp.reason",
             "SettleEvents.problem",
@@ -289,6 +285,7 @@ static TABLE: &[Row] = &[
             "CreateBucket.name",
             "CreateTree.name",
             "Destination.bucket",
+            "MirrorRecord.name",
             "RateSubject.Bucket",
         ],
     ),
@@ -317,6 +314,7 @@ static TABLE: &[Row] = &[
             "AbortUpload.key",
             "CompleteFile.key",
             "Replica.key",
+            "UploadChanged.key",
             "SetReplicaTags.key",
             "SetReplicaAlias.key",
             "SetReplicaClass.key",

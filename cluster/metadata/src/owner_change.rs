@@ -21,6 +21,7 @@ use crate::object::lock::{ObjectLock, Retention};
 use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
 use crate::region::MirrorBucket;
 use crate::replication::marks::MarkChange;
+use crate::replication::mirror::SettleMirror;
 use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
 use crate::storage_class::StorageClass;
 use crate::transition::{MoveStep, RestoreObject};
@@ -217,6 +218,9 @@ pub enum OwnerChange {
     #[tag(32, level = 1)]
     #[effects(regions = Local, quota = Free)]
     SettleOutbox(SettleOutbox),
+    #[tag(106, level = 4)]
+    #[effects(regions = Local, quota = Free)]
+    SettleMirror(SettleMirror),
     #[tag(33, level = 1)]
     #[effects(regions = Sent, quota = Free)]
     RefillOutbox { bucket: BucketId, refill: RefillOutbox },

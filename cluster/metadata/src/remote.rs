@@ -186,6 +186,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &RemoteChange) -> Decision<O
                 return Err(Refusal::RemoteInUse { used_by: used_by.to_string() }.into());
             }
             draft.delete(SystemSpace.remote(*remote));
+            draft.delete_if_present(SystemSpace.mirror(*remote))?;
         }
         RemoteChange::AddRemoteUse { remote, used_by } => add_use(draft, *remote, used_by)?,
         RemoteChange::RemoveRemoteUse { remote, used_by } => remove_use(draft, *remote, used_by)?,
@@ -224,6 +225,9 @@ pub(crate) fn existing(draft: &Draft<'_>, id: RemoteId) -> Decision<RemoteRecord
 /// Keeps the remote from being removed. Refuses the command if it does not exist.
 pub(crate) fn add_use(draft: &mut Draft<'_>, id: RemoteId, used_by: &RemoteUse) -> Decision<()> {
     existing(draft, id)?;
+    if matches!(used_by, RemoteUse::TierOf { .. }) {
+        crate::replication::apply::mirror::check_not_mirror(draft, id)?;
+    }
     draft.put(used_by.key(id), &RemoteUseRecord { used_by: used_by.clone() });
     Ok(())
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod apply;
 pub mod marks;
+pub mod mirror;
 pub mod query;
 pub mod source;
 
@@ -79,7 +80,7 @@ pub struct DestinationId(pub u32);
 /// A bucket that should have copies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Field)]
 pub struct Destination {
-    /// The name of the region; empty for this cluster.
+    /// The name of the region; empty for this cluster. It may also name a remote (`Destination::remote`).
     pub region: String,
     pub bucket: String,
 }
@@ -259,8 +260,8 @@ pub struct ReplicaObject {
 
 // Changes of replication: the rules of a bucket, versions from elsewhere, and rows that the sender has settled.
 
-/// Replaces the replication rules, or removes them if `rules` is empty. Refused unless the bucket has versioning. If a
-/// rule newly asks for existing versions, this command begins the refill of its destination.
+/// Replaces the replication rules, or removes them if `rules` is empty. Only mirrors need no versioning. If a rule
+/// newly asks for existing versions, this command begins the refill of its destination.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct SetReplication {
     pub bucket: BucketId,

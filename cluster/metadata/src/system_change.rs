@@ -23,7 +23,8 @@ use crate::named_key::KeyChange;
 use crate::notification::NotificationTargetRecord;
 use crate::rate_limit::RateLimitRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
-use crate::remote::RemoteChange;
+use crate::remote::{RemoteChange, RemoteId};
+use crate::replication::mirror::MirrorRecord;
 use crate::tier::TierChange;
 use crate::transfer::TransferChange;
 use crate::volume::tolerance::FailureTolerance;
@@ -303,6 +304,10 @@ pub enum SystemChange {
     #[tag(100, level = 4 as REMOTES_LEVEL)]
     #[effects(regions = Local)]
     ChangeRemote(RemoteChange),
+    /// Allows one bucket to write to the remote, and marks the bucket as replicated. `None` allows no bucket.
+    #[tag(105, level = 4 as MIRRORS_LEVEL)]
+    #[effects(regions = Local)]
+    AssignMirror { remote: RemoteId, mirror: Option<MirrorRecord> },
     #[tag(93, level = 2)]
     #[effects(regions = Sent)]
     ChangePerson(PersonChange),

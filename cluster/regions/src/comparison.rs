@@ -2,6 +2,8 @@
 //! is missing. The range that is compared at a time ends with the shorter of the two pages, so that neither side reads
 //! more than one page.
 
+mod offsite;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,6 +82,9 @@ impl RegionComparison {
         let Some(rules) = self.metadata.read(Route::Owner(owner), read).await? else {
             return Ok(ComparisonPage::default());
         };
+        if let Some(remote) = compared.destination.1.remote() {
+            return Box::pin(self.offsite_page(compared, remote, &rules, after)).await;
+        }
         let listed = list(&self.metadata, BucketSpace::new(owner, bucket), after.clone()).await?;
         let (local, aliases) = local_versions(listed, &rules, compared.destination.0);
         let page = compare(local, self.remote_versions(compared, after).await?);

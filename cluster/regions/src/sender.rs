@@ -1,5 +1,6 @@
 //! Sends the outboxes of all buckets and key ranges whose group this node leads. This file decides which are checked,
 //! `bucket_state` to which destinations rows are sent, `rows` in which order, and `delivery` what is sent of a version.
+//! `offsite` sends the rows of a destination that is a remote.
 //! Invariant: if two nodes believe that they lead a group, both do the same work, and it takes effect once.
 //!
 //! Rows are sent from the front of an outbox. There is no cursor, so a new leader begins with the existing rows. A row
@@ -14,6 +15,7 @@ mod bucket_list;
 mod bucket_state;
 mod delivery;
 mod marker;
+pub(crate) mod offsite;
 mod opaque;
 mod recipient;
 mod rows;
@@ -38,6 +40,7 @@ use crate::link::{RegionLink, RegionPermits};
 use crate::sender::bucket_list::BucketSettings;
 use crate::sender::bucket_state::{Lags, Outbox};
 use crate::sender::marker::MarkQueues;
+use crate::sender::offsite::RemoteStates;
 use crate::sender::recipient::Backoff;
 use crate::sender::tasks::{SenderTask, SenderTasks};
 
@@ -63,6 +66,7 @@ pub struct RegionSender {
     lags: Lags,
     marks: MarkQueues,
     permits: RegionPermits,
+    remote_states: RemoteStates,
     tasks: SenderTasks,
     check_permits: Arc<Semaphore>,
     bucket_list: Arc<Mutex<Arc<BucketList>>>,
@@ -85,6 +89,7 @@ impl RegionSender {
             lags: Lags::default(),
             marks: MarkQueues::default(),
             permits: RegionPermits::default(),
+            remote_states: RemoteStates::default(),
             tasks: SenderTasks::default(),
             check_permits: Arc::new(Semaphore::new(CHECKS_AT_ONCE_MAX)),
             bucket_list: Arc::default(),

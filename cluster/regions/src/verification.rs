@@ -72,6 +72,18 @@ impl RegionComparison {
     async fn verify_region(&self, region: &str, all: &[Candidate]) -> Result<Verdicts> {
         let key = |candidate: &Candidate| (candidate.pair.numbers, candidate.destination.clone());
         let mut verdicts = Verdicts::new();
+        if let Some(remote) = all.first().and_then(|candidate| candidate.destination.remote()) {
+            // A remote keeps no marks, so only `verify` finds what it has lost.
+            for candidate in all {
+                let verdict = match timeout(CALL_TIME_MAX, self.probe_remote(remote, candidate.pair.numbers)).await {
+                    Ok(Ok(())) => Verdict::Intact,
+                    Ok(Err(error)) => Verdict::Unknown(error.to_string()),
+                    Err(_) => Verdict::Unknown("the remote does not respond".to_owned()),
+                };
+                verdicts.insert(key(candidate), verdict);
+            }
+            return Ok(verdicts);
+        }
         for candidates in all.chunks(PAIRS_MAX) {
             match self.read_target_marks(region, candidates).await {
                 Ok(targets) => {

@@ -18,7 +18,7 @@ pub(crate) struct BucketDraft<'d, 'a> {
     pub(crate) draft: &'d mut Draft<'a>,
     pub(crate) space: BucketSpace,
     pub(crate) record: BucketRecord,
-    /// The replication rules, read only for changes of objects in a bucket with versioning.
+    /// The replication rules, read only for changes of objects in a bucket with versioning or a mirror.
     pub(crate) rules: Option<ReplicationRecord>,
     /// The notification rules, read only for changes of objects; empty if there are none.
     pub(crate) notifications: NotificationRecord,
@@ -59,7 +59,7 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         if bucket.record.versioning == Versioning::Revisions {
             return Err(Refusal::WrongBucketKind.into());
         }
-        if bucket.record.versioning == Versioning::Enabled {
+        if bucket.record.versioning == Versioning::Enabled || bucket.record.has_mirror {
             bucket.rules = bucket.draft.get(&bucket.space.replication())?;
         }
         if bucket.record.has_notifications {

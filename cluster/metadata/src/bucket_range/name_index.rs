@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, ReplicationKey};
 use crate::notification::EventRecord;
 use crate::object::RenameRecord;
+use crate::replication::mirror::MirrorCheckRecord;
 use crate::replication::{AbsentVersionRecord, DeadLetterRecord, OutboxRecord};
 use crate::upload::CompletedUploadRecord;
 use crate::view::{KeyRange, first_keys};
@@ -41,6 +42,8 @@ impl IndexedRange {
                 ReplicationKey::Outbox { .. } => Some(OutboxRecord::from_bytes(value)?.key),
                 ReplicationKey::DeadLetter { .. } => Some(DeadLetterRecord::from_bytes(value)?.row.key),
                 ReplicationKey::AbsentVersion(_) => AbsentVersionRecord::from_bytes(value)?.key,
+                ReplicationKey::MirrorCheck { .. } => Some(MirrorCheckRecord::from_bytes(value)?.key),
+                ReplicationKey::MirrorUpload { key, .. } => Some(key),
                 ReplicationKey::Rules
                 | ReplicationKey::Counts(_)
                 | ReplicationKey::Resync(_)
@@ -74,7 +77,7 @@ impl IndexedRange {
     }
 
     /// Returns the tables for which `name_of` has a name, in the order of their keys.
-    fn tables(&self) -> [KeyRange; 6] {
+    fn tables(&self) -> [KeyRange; 8] {
         let space = self.space;
         [
             OwnerSpace(space.owner).all_events(),
@@ -83,6 +86,8 @@ impl IndexedRange {
             space.all_outboxes(),
             space.all_dead_letters(),
             space.absent_versions(),
+            space.all_mirror_checks(),
+            space.all_mirror_uploads(),
         ]
     }
 

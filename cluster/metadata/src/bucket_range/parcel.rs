@@ -257,6 +257,9 @@ fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]
         Key::Bucket(_, BucketKey::Replication(ReplicationKey::DeadLetter { destination, .. })) => {
             space.dead_letter(destination, bucket.draft.next_clock())
         }
+        Key::Bucket(_, BucketKey::Replication(ReplicationKey::MirrorCheck { destination, due })) => {
+            bucket.free_check_key(destination, due)?
+        }
         Key::Bucket(_, BucketKey::Object { key }) => {
             bucket.change.objects += 1;
             return put_version(bucket, &key, row, plans);

@@ -74,6 +74,7 @@ impl OwnerChange {
             // These work on rows that were found in the range, and do nothing about rows that have left it since.
             Self::SettleBody(_)
             | Self::SettleOutbox(_)
+            | Self::SettleMirror(_)
             | Self::RefillOutbox { refill: RefillOutbox::Step { .. } | RefillOutbox::Replay { .. }, .. }
             | Self::ExpireVersions(_)
             | Self::MoveVersions { .. }

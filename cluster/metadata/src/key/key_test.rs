@@ -99,6 +99,12 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (bucket().resync(there), of_replication(ReplicationKey::Resync(there))),
         (bucket().mirrored(), of_replication(ReplicationKey::MirroredBucket)),
         (bucket().marks(), of_replication(ReplicationKey::Marks)),
+        (bucket().mirror_check(there, 9), of_replication(ReplicationKey::MirrorCheck { destination: there, due: 9 })),
+        (
+            bucket().mirror_upload(there, "k"),
+            of_replication(ReplicationKey::MirrorUpload { destination: there, key: text("k") }),
+        ),
+        (SystemSpace.mirror(crate::remote::RemoteId(9)), Key::System(SystemKey::Mirror(crate::remote::RemoteId(9)))),
         (tree.tree(), of_tree(TreeKey::Tree)),
         (tree.entry(entry, "a", true), of_tree(TreeKey::Entry { parent: entry, name: text("a/") })),
         (tree.entry(entry, "a", false), of_tree(TreeKey::Entry { parent: entry, name: text("a") })),

@@ -196,6 +196,16 @@ keys! {
         /// `MarksRecord`. It shows how far a restored bucket is behind.
         0x57 marks = Marks;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MirrorCheckRecord`, by the time at which it is due (`mirror::due_ms`).
+        0xA5 mirror_check = MirrorCheck { destination: DestinationId, due: u64 },
+            mirror_checks(destination: DestinationId),
+            all_mirror_checks();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MirrorUploadRecord`
+        0xA6 mirror_upload = MirrorUpload { destination: DestinationId, key: String },
+            mirror_uploads(destination: DestinationId),
+            all_mirror_uploads();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
 
     /// The keys of a bucket that is a tree (docs/internals/file-tree.md).

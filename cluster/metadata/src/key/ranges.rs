@@ -84,7 +84,7 @@ impl BucketSpace {
         same
     }
 
-    /// All records of the bucket's replication.
+    /// All records of the bucket's replication, except the checks and uploads of mirrors.
     pub fn all_of_replication(self) -> KeyRange {
         KeyRange { from: self.replication(), to: KeyRange::from_prefix(self.marks()).to }
     }

@@ -183,6 +183,9 @@ keys! {
         /// `RemoteUseRecord`
         0xA1 remote_use = RemoteUse { remote: RemoteId, label: String }, remote_uses(remote: RemoteId);
             backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
+        /// `MirrorRecord`. It has no effect once its bucket is deleted.
+        0xA4 mirror = Mirror(RemoteId);
+            backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
         /// `TeamRecord`
         0x70 team = Team(UserId), teams();
             backup: Copied, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;

@@ -42,8 +42,6 @@ pub(crate) fn mark(draft: &mut Draft<'_>, user: UserId, bucket: BucketId, has_ch
 
 pub(crate) fn expire_versions(draft: &mut Draft<'_>, owner: OwnerKey, expire: &ExpireVersions) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, expire.bucket)?;
-    // As in Amazon S3, delete markers that lifecycle makes are not replicated.
-    bucket.rules = None;
     bucket.is_expiry = true;
     let lifecycle: LifecycleRecord = bucket.draft.get(&bucket.space.lifecycle())?.unwrap_or_default();
     let mut expired = Vec::with_capacity(expire.versions.len());

@@ -157,7 +157,7 @@ pub(crate) fn set_object_tags(
     let is_latest_requested = selector == VersionSelector::Latest;
     let found = query::version(bucket.draft.view(), owner, bucket.space.bucket, key, selector)?;
     let missing = if is_latest_requested { Refusal::NoSuchKey } else { Refusal::NoSuchVersion };
-    let (mut record, _) = found.ok_or(missing)?;
+    let (mut record, is_latest) = found.ok_or(missing)?;
     let old = match &mut record.kind {
         VersionKind::Object(object) => std::mem::replace(&mut object.tags, tags.clone()),
         VersionKind::DeleteMarker if is_latest_requested => return Err(Refusal::NoSuchKey.into()),
@@ -165,5 +165,8 @@ pub(crate) fn set_object_tags(
     };
     bucket.enqueue_tags(key, &mut record, &old, tags)?;
     bucket.replace_in_place(key, &record)?;
+    if is_latest {
+        bucket.enqueue_for_mirrors(key)?;
+    }
     Ok(Outcome::TagsSet { version: record.version, is_null: record.is_null })
 }

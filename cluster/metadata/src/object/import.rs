@@ -163,6 +163,7 @@ impl BucketDraft<'_, '_> {
         }
         self.count(&record, 1);
         self.replace_in_place(key, &record)?;
+        self.enqueue_for_mirrors(key)?;
         Ok(record)
     }
 }

@@ -73,6 +73,7 @@ impl BucketDraft<'_, '_> {
         self.count(&record, 1);
         self.change.objects += 1;
         self.put_version(self.space.object(key), &record)?;
+        self.enqueue_for_mirrors(key)?;
         self.queue_event(event, key, Some(&record))?;
         Ok(written(&record, is_versioned)?)
     }
@@ -84,6 +85,7 @@ impl BucketDraft<'_, '_> {
         self.demote_latest(key, is_null)?;
         if self.record.versioning == Versioning::Never {
             if self.change.objects < objects_before {
+                self.enqueue_for_mirrors(key)?;
                 self.queue_delete_event(false, key, None)?;
             } else {
                 self.queue_no_op_event(key)?;
@@ -103,6 +105,7 @@ impl BucketDraft<'_, '_> {
         self.enqueue_new_version(key, &mut marker)?;
         self.count(&marker, 1);
         self.put_other(key, &marker)?;
+        self.enqueue_for_mirrors(key)?;
         self.queue_delete_event(true, key, Some(&marker))?;
         Ok(ObjectDeleted { version: Some(marker.version), is_null, delete_marker: true })
     }
@@ -122,6 +125,9 @@ impl BucketDraft<'_, '_> {
             self.put_version(self.space.object(key), record)?;
         } else {
             self.put_other(key, record)?;
+        }
+        if is_latest {
+            self.enqueue_for_mirrors(key)?;
         }
         Ok(())
     }
@@ -162,6 +168,7 @@ impl BucketDraft<'_, '_> {
         self.remember_removed(key, &record)?;
         if was_latest {
             self.promote(key, record.version)?;
+            self.enqueue_for_mirrors(key)?;
         }
         self.queue_delete_event(false, key, Some(&record))?;
         Ok(Ok(ObjectDeleted {

@@ -5,6 +5,7 @@
 //! about.
 
 pub(crate) mod marks;
+pub(crate) mod mirror;
 pub(crate) mod outbox;
 pub(crate) mod put_replica;
 pub(crate) mod rows;
@@ -29,6 +30,17 @@ const LEFT_BEHIND_MAX: usize = 100_000;
 /// versions was deleted. The bucket then still exists, and a write to it in between keeps it. Refused while there are
 /// too many outbox rows, until the sender has deleted those whose versions are gone.
 pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
+    if bucket.record.has_mirror {
+        for table in [bucket.space.all_mirror_checks(), bucket.space.all_mirror_uploads()] {
+            let mut keys = first_keys(bucket.draft.view(), &table, LEFT_BEHIND_MAX + 1)?;
+            let is_complete = keys.len() <= LEFT_BEHIND_MAX;
+            keys.truncate(LEFT_BEHIND_MAX);
+            keys.into_iter().for_each(|key| bucket.draft.delete(key));
+            if !is_complete {
+                return Ok(false);
+            }
+        }
+    }
     let all = bucket.space.all_of_replication();
     let absent_versions = bucket.space.absent_versions();
     let view = bucket.draft.view();

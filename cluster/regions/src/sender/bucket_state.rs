@@ -13,13 +13,14 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::lifecycle;
 use onggi_metadata::region::MirroredSettings;
 use onggi_metadata::replication::marks::MarksRecord;
-use onggi_metadata::replication::{self, Destination, DestinationId, OutboxCounts, ReplicationRecord};
+use onggi_metadata::replication::{self, Destination, DestinationId, OutboxCounts, ReplicationRecord, mirror};
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::{MetadataView, record};
 use parking_lot::Mutex;
 
 use crate::policy::sent_policy;
 use crate::sender::bucket_list::{BucketList, Owner};
+use crate::sender::offsite::Offsite;
 use crate::sender::recipient::Recipient;
 use crate::sender::rows::Rows;
 use crate::sender::tasks::SenderTask;
@@ -42,6 +43,9 @@ pub struct Backlog {
     pub counts: OutboxCounts,
     oldest_ms: Option<u64>,
     pub is_refilling: bool,
+    /// Whether the destination is or was a remote, and has checks or open uploads.
+    has_mirror_records: bool,
+    first_check_ms: Option<u64>,
 }
 
 impl BucketState {
@@ -62,7 +66,8 @@ impl BucketState {
             let space = BucketSpace::new(owner, bucket);
             let has_ranges = record.range.is_some() && record.is_home();
             let marks = if has_ranges { Some(replication::query::marks(view, space)?) } else { None };
-            Ok(Some((record, settings, destinations(view, space)?, marks)))
+            let destinations = destinations(view, space, record.has_mirror)?;
+            Ok(Some((record, settings, destinations, marks)))
         };
         let found = sender.metadata.read(Route::Owner(owner), read).await?;
         let owner = bucket_list.owners.get(&user).cloned().unwrap_or_default();
@@ -105,16 +110,26 @@ impl Backlog {
 }
 
 /// Returns all destinations that have a rule, or still have rows.
-fn destinations(view: &dyn MetadataView, space: BucketSpace) -> Result<BTreeMap<DestinationId, Backlog>> {
+fn destinations(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    has_mirror: bool,
+) -> Result<BTreeMap<DestinationId, Backlog>> {
     let rules: ReplicationRecord = record(view, &space.replication())?.unwrap_or_default();
     let mut counts: BTreeMap<_, _> = replication::query::outbox_counts(view, space)?.into_iter().collect();
-    for known in &rules.destinations {
-        counts.entry(known.id).or_default();
+    let mirrors = if has_mirror { mirror::destinations_with_records(view, space)? } else { Vec::new() };
+    for id in rules.destinations.iter().map(|known| &known.id).chain(&mirrors) {
+        counts.entry(*id).or_default();
     }
     let backlog = |(destination_id, counts): (DestinationId, OutboxCounts)| {
         let named = rules.destinations.iter().find(|known| known.id == destination_id);
         let first = replication::query::outbox(view, space, destination_id, None, 1)?;
+        let has_mirror_records = mirrors.contains(&destination_id);
+        let checks =
+            if has_mirror_records { mirror::checks(view, space, destination_id, None, 1)? } else { Vec::new() };
         let backlog = Backlog {
+            has_mirror_records,
+            first_check_ms: checks.first().map(|(due, _)| mirror::due_ms(*due)),
             destination: named.map(|known| known.destination.clone()),
             counts,
             oldest_ms: first.first().map(|(_, row)| row.since_ms),
@@ -221,6 +236,19 @@ impl Outbox {
             if backlog.counts.rows == 0 {
                 // Rows that have moved to another key range were never settled here.
                 self.sender.backoff.forget_all(destination_key);
+            }
+            let offsite = || Offsite { sender: self.sender.clone(), destination_key };
+            if let Some(remote) = backlog.destination.as_ref().and_then(Destination::remote) {
+                let has_due_check =
+                    backlog.first_check_ms.is_some_and(|due_ms| due_ms <= self.sender.metadata.now_ms());
+                if backlog.has_work() || has_due_check {
+                    let send = offsite().send(remote.to_owned(), bucket_state.bucket.home_id());
+                    self.sender.tasks.begin(SenderTask::Offsite(destination_key), send);
+                }
+                continue;
+            }
+            if backlog.has_mirror_records {
+                self.sender.tasks.begin(SenderTask::Offsite(destination_key), offsite().clean_up());
             }
             let recipient = Recipient { sender: &self.sender, destination_key, bucket_state: &bucket_state, backlog };
             if backlog.has_work() || !recipient.has_settings() {

@@ -23,6 +23,8 @@ pub enum SenderTask {
     Rows(BucketDestination),
     /// Compare the marks of one destination.
     Marks(BucketDestination),
+    /// Send the rows of a mirror on a remote, or clean up after its rule.
+    Offsite(BucketDestination),
     /// Send a large version, identified by the clock of its row.
     Large(BucketDestination, u64),
 }
@@ -44,9 +46,11 @@ struct TaskGuard {
 impl SenderTask {
     pub fn bucket(&self) -> Bucket {
         match *self {
-            Self::Check(bucket) | Self::Rows((bucket, _)) | Self::Marks((bucket, _)) | Self::Large((bucket, _), _) => {
-                bucket
-            }
+            Self::Check(bucket)
+            | Self::Rows((bucket, _))
+            | Self::Marks((bucket, _))
+            | Self::Offsite((bucket, _))
+            | Self::Large((bucket, _), _) => bucket,
         }
     }
 }

@@ -247,6 +247,7 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
     if needs_sending && !has_external_parts(bucket.draft, bucket.space, id)? {
         bucket.enqueue_filled_in(&id.key, &mut version)?;
         bucket.replace_in_place(&id.key, &version)?;
+        bucket.enqueue_for_mirrors(&id.key)?;
     }
     Ok(Outcome::Done)
 }

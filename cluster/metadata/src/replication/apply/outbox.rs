@@ -25,7 +25,8 @@ impl BucketDraft<'_, '_> {
             return Ok(());
         };
         // Only a key that is excluded from versioning gets a null version here.
-        if record.is_null {
+        // As in Amazon S3, delete markers that lifecycle makes are not replicated.
+        if record.is_null || self.is_expiry {
             return Ok(());
         }
         let wanted = rules.destinations_for(key, &record.kind);
@@ -53,7 +54,8 @@ impl BucketDraft<'_, '_> {
         )
     }
 
-    /// Adds one outbox row for each destination, unless the version is encrypted with a customer key (SSE-C).
+    /// Adds one outbox row for each destination, unless the version is encrypted with a customer key (SSE-C). A mirror
+    /// gets a row for such a version too, so that its status shows what it lacks.
     pub(crate) fn enqueue(
         &mut self,
         key: &str,
@@ -62,7 +64,7 @@ impl BucketDraft<'_, '_> {
         NewOutboxRow { clock, tags }: NewOutboxRow,
     ) -> Result<()> {
         // The bytes of this version cannot be read without the client's key.
-        if record.options.customer_key.is_needed() {
+        if record.options.customer_key.is_needed() && !destinations.iter().any(|id| self.is_mirror(*id)) {
             return Ok(());
         }
         let bytes = match &record.kind {

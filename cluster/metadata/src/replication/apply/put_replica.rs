@@ -43,6 +43,7 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
             let tags = ReplicaTags { clock: replica.tags_clock, tags: object.tags.clone() };
             if version.take_later_tags(&tags) {
                 bucket.replace_in_place(&replica.key, &version)?;
+                bucket.enqueue_for_mirrors(&replica.key)?;
             }
         }
         abandon(&mut bucket, put)?;
@@ -198,6 +199,7 @@ pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplica
         Some((mut version, _)) => {
             if version.take_later_tags(&set.tags) {
                 bucket.replace_in_place(&set.key, &version)?;
+                bucket.enqueue_for_mirrors(&set.key)?;
             }
         }
         None => bucket.keep_tags(&set.key, set.version, &set.tags)?,

@@ -97,7 +97,7 @@ impl BucketDraft<'_, '_> {
 const DROPPED_MAX: usize = 10_000;
 
 /// How many of a destination's oldest dead letters are searched for those of one version, because they have no index.
-const SEARCHED_MAX: usize = 200;
+pub(super) const SEARCHED_MAX: usize = 200;
 
 impl BucketDraft<'_, '_> {
     /// Enqueues a version whose bytes could not be read until now, and deletes the dead letters of earlier attempts. The
@@ -143,7 +143,13 @@ pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationI
             more = false;
             continue;
         }
-        if let Some(mut version) = take_dead_letter(bucket, destination, clock, &dead_letter.row)? {
+        let version = take_dead_letter(bucket, destination, clock, &dead_letter.row)?;
+        if bucket.is_mirror(destination) {
+            if let Some(version) = version {
+                bucket.replace_in_place(&dead_letter.row.key, &version)?;
+            }
+            bucket.enqueue_again(destination, &dead_letter.row.key)?;
+        } else if let Some(mut version) = version {
             let row = NewOutboxRow { clock: bucket.draft.next_clock(), tags: dead_letter.row.tags };
             bucket.enqueue(&dead_letter.row.key, &mut version, &[destination], row)?;
             bucket.replace_in_place(&dead_letter.row.key, &version)?;
@@ -175,7 +181,7 @@ pub(crate) fn drop_orphaned_dead_letters(bucket: &mut BucketDraft<'_, '_>) -> Re
 
 /// Deletes a dead letter and returns its version with its count lowered, or `None` if the version was permanently
 /// deleted.
-fn take_dead_letter(
+pub(super) fn take_dead_letter(
     bucket: &mut BucketDraft<'_, '_>,
     destination: DestinationId,
     clock: u64,
@@ -283,6 +289,9 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
     let plan = RefillPlan::new(bucket, destination, resync.with_replicas, resync.repair);
     for mut listed in page.versions {
         resync.versions += 1;
+        if !listed.is_latest && bucket.is_mirror(destination) {
+            continue;
+        }
         if plan.enqueue(bucket, &listed.key, &mut listed.record)? {
             bucket.replace_in_place(&listed.key, &listed.record)?;
         }
@@ -347,7 +356,10 @@ fn is_wanted(
     record: &VersionRecord,
     with_replicas: bool,
 ) -> bool {
+    let Some(rules) = &bucket.rules else { return false };
+    if rules.mirror(destination).is_some() {
+        return rules.mirrors(destination, key, &record.kind);
+    }
     let came_from_elsewhere = matches!(record.replication.state, ReplicationState::Replica { .. });
-    let rules = bucket.rules.as_ref();
-    (with_replicas || !came_from_elsewhere) && rules.is_some_and(|rules| rules.sends_to(destination, key, &record.kind))
+    (with_replicas || !came_from_elsewhere) && rules.sends_to(destination, key, &record.kind)
 }

@@ -20,14 +20,19 @@ use crate::replication::{
 
 pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, set.bucket)?;
-    if bucket.record.versioning != Versioning::Enabled {
+    if !bucket.record.has_mirror && set.rules.iter().any(ReplicationRule::is_mirror) {
+        bucket.record.has_mirror = true;
+        bucket.draft.put(bucket.space.bucket(), &bucket.record);
+    }
+    let sends_versions = set.rules.iter().any(|rule| !rule.is_mirror());
+    if bucket.record.versioning != Versioning::Enabled && (sends_versions || !bucket.record.has_mirror) {
         return Err(Refusal::NotVersioned.into());
     }
     // Replicas would lack the locks, and later changes of locks would not follow.
-    if bucket.record.object_lock.is_some() && !set.rules.is_empty() {
+    if bucket.record.object_lock.is_some() && sends_versions {
         return Err(Refusal::ObjectLockStands.into());
     }
-    let before = bucket.rules.take().unwrap_or_default();
+    let before: ReplicationRecord = bucket.draft.get(&bucket.space.replication())?.unwrap_or_default();
     let mut record = ReplicationRecord { role: set.role.clone(), rules: set.rules.clone(), ..before.clone() };
     let view = bucket.draft.view();
     let space = bucket.space;
@@ -59,6 +64,11 @@ fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(Destin
         if destinations.iter().any(|known| known.belongs_to(rule)) {
             continue;
         }
+        // A remote has one number, so that no two tasks write the same key.
+        if rule.is_mirror() && destinations.iter().any(|known| known.destination == rule.destination && has_rule(known))
+        {
+            continue;
+        }
         // A renamed rule keeps its number and rows.
         let orphaned = destinations.iter_mut().find(|known| known.destination == rule.destination && !has_rule(known));
         if let Some(orphaned) = orphaned {
@@ -81,7 +91,7 @@ impl RuleDestination {
 
 impl ReplicationRecord {
     /// Returns the destination with this ID. A destination has several IDs if several rules name it.
-    fn destination(&self, id: DestinationId) -> Option<&Destination> {
+    pub(crate) fn destination(&self, id: DestinationId) -> Option<&Destination> {
         self.destinations.iter().find(|known| known.id == id).map(|known| &known.destination)
     }
 
@@ -105,10 +115,21 @@ impl ReplicationRecord {
     /// Returns the destinations that get existing versions under these rules, but did not under the rules `before`.
     fn newly_filled(&self, before: &ReplicationRecord) -> Vec<DestinationId> {
         let is_new = |known: &&RuleDestination| {
+            if known.destination.remote().is_some() {
+                return self
+                    .rules_that_fill(&known.destination)
+                    .any(|rule| !before.rules_that_fill(&known.destination).any(|old| old.filter == rule.filter));
+            }
             let is_first = self.refill_id(known.id) == Some(known.id);
             is_first && self.sends_existing_to(&known.destination) && !before.sends_existing_to(&known.destination)
         };
         self.destinations.iter().filter(is_new).map(|known| known.id).collect()
+    }
+
+    /// Returns the rules that send existing objects to a mirror, which is their default.
+    fn rules_that_fill<'a>(&'a self, mirror: &'a Destination) -> impl Iterator<Item = &'a ReplicationRule> {
+        let fills = |rule: &ReplicationRule| rule.enabled && rule.existing_objects != Some(false);
+        self.rules.iter().filter(move |rule| rule.destination == *mirror && fills(rule))
     }
 
     fn sends_existing_to(&self, destination: &Destination) -> bool {
@@ -160,14 +181,16 @@ impl ReplicationRecord {
         wanted
     }
 
-    /// Returns the destinations for which `sends` is true of the matching rule with the greatest priority.
+    /// Returns the destinations for which `sends` is true of the matching rule with the greatest priority. Mirrors are
+    /// left out, because they get no versions.
     fn select_destinations(
         &self,
         key: &str,
         tags: Option<&Pairs>,
         sends: impl Fn(&ReplicationRule) -> bool,
     ) -> Vec<DestinationId> {
-        let mut matching: Vec<_> = self.rules.iter().filter(|rule| rule.matches(key, tags)).collect();
+        let mut matching: Vec<_> =
+            self.rules.iter().filter(|rule| !rule.is_mirror() && rule.matches(key, tags)).collect();
         matching.sort_by_key(|rule| Reverse(rule.priority));
         let mut decided = BTreeSet::new();
         matching.retain(|rule| decided.insert((&rule.destination.region, &rule.destination.bucket)) && sends(rule));
@@ -178,7 +201,7 @@ impl ReplicationRecord {
 }
 
 impl ReplicationRule {
-    fn matches(&self, key: &str, tags: Option<&Pairs>) -> bool {
+    pub(crate) fn matches(&self, key: &str, tags: Option<&Pairs>) -> bool {
         let has_tags = self.filter.tags.iter().all(|tag| tags.is_some_and(|tags| tags.contains(tag)));
         self.enabled && key.starts_with(&self.filter.prefix) && has_tags
     }
