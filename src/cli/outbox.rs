@@ -106,6 +106,7 @@ fn row(outbox: &Outbox) -> Vec<String> {
 fn destination_label(outbox: &Outbox) -> String {
     match outbox.region.as_str() {
         "" => outbox.destination.clone(),
+        region if outbox.remote.is_some() => region.to_owned(),
         region => format!("{region}/{}", outbox.destination),
     }
 }

@@ -1,6 +1,7 @@
 //! `onggi admin remote`: manages remotes, and makes them mirrors, sources and tiers.
 
 mod manage;
+mod mirror;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -10,10 +11,13 @@ use onggi_cli_support::https::AdminClient;
 pub enum RemoteCommand {
     #[command(flatten)]
     Manage(manage::ManageCommand),
+    #[command(flatten)]
+    Mirror(mirror::MirrorCommand),
 }
 
 pub async fn run(client: &AdminClient, command: RemoteCommand, json: bool) -> Result<()> {
     match command {
         RemoteCommand::Manage(command) => manage::run(client, command, json).await,
+        RemoteCommand::Mirror(command) => mirror::run(client, command, json).await,
     }
 }

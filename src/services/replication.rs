@@ -2,6 +2,7 @@
 //! (docs/internals/regions.md). It checks who may set rules, and validates their destinations. The S3 API parses the
 //! rules, and the cluster's `apply` matches them against versions.
 
+pub mod mirrors;
 pub mod outbox;
 pub mod regions;
 
@@ -44,6 +45,14 @@ pub enum DestinationFault {
     IsSource,
     #[error("There is no region named {0}: an operator can add it with `onggi admin region add`.")]
     NoSuchRegion(String),
+    #[error("There is no remote named {0}: an operator can add it with `onggi admin remote add`.")]
+    NoSuchRemote(String),
+    #[error("The remote {0} is read-only.")]
+    ReadOnlyRemote(String),
+    #[error(
+        "No remote named {0} is assigned to this bucket: an operator can assign it with `onggi admin remote mirror`."
+    )]
+    RemoteNotAssigned(String),
 }
 
 impl ReplicationService {
@@ -62,13 +71,24 @@ impl ReplicationService {
         Ok(in_bucket.found.map(|record| ReplicationRules { role: record.role, rules: record.rules }))
     }
 
-    /// Replaces all rules of the bucket.
-    pub async fn set_rules(&self, principal: &Principal, name: &BucketName, rules: ReplicationRules) -> Result<()> {
+    /// Replaces all rules of the bucket. Only with `is_admin` may they name a remote that is not assigned to it yet.
+    pub async fn set_rules(
+        &self,
+        principal: &Principal,
+        name: &BucketName,
+        rules: ReplicationRules,
+        is_admin: bool,
+    ) -> Result<()> {
         let source = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
-        require_versioning(&source.bucket, Error::Refused(Refusal::NotVersioned))?;
+        if !rules.rules.iter().all(ReplicationRule::is_mirror) {
+            require_versioning(&source.bucket, Error::Refused(Refusal::NotVersioned))?;
+        }
         let destinations: HashSet<&Destination> = rules.rules.iter().map(|rule| &rule.destination).collect();
-        for destination in destinations {
+        for destination in destinations.iter().filter(|destination| destination.remote().is_none()) {
             self.check_destination(principal, &source.bucket, destination).await?;
+        }
+        for remote in destinations.into_iter().filter_map(Destination::remote).collect::<Vec<_>>() {
+            Box::pin(self.check_remote(&principal.credential_check, name, remote, is_admin)).await?;
         }
         // The mark comes first, so that the rules are never ignored.
         let mark = SystemChange::MarkReplicated { user: principal.user, bucket: source.bucket.id };

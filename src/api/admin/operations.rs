@@ -16,6 +16,7 @@ mod lost;
 mod mail;
 mod master_key;
 mod minio_rights;
+mod mirrors;
 mod nodes;
 mod notification_targets;
 mod outboxes;
@@ -68,6 +69,7 @@ pub fn subjects() -> Vec<Subject> {
         regions::subject(),
         outboxes::subject(),
         remotes::subject(),
+        mirrors::subject(),
         backup::subject(),
     ]
 }

@@ -9,6 +9,7 @@ mod document;
 #[cfg(test)]
 mod document_test;
 mod fields;
+mod mirror;
 mod team;
 
 use std::collections::BTreeMap;

@@ -13,6 +13,7 @@ use onggi_services::access::AclFault;
 use onggi_services::access::policy::PolicyFault;
 use onggi_services::error::Digest;
 use onggi_services::objects::encryption::CustomerKeyFault;
+use onggi_services::replication::DestinationFault;
 use onggi_services::{Error, ErrorKind};
 
 use crate::checksum;
@@ -84,6 +85,9 @@ impl From<Error> for S3Error {
                     KeyFault::Refused { .. } | KeyFault::Failed(_) => ErrorCode::KmsAccessDenied,
                 };
                 S3Error::with_message(code, fault.to_string())
+            }
+            Error::Destination(fault @ DestinationFault::RemoteNotAssigned(_)) => {
+                S3Error::access_denied(fault.to_string())
             }
             Error::Destination(fault) => S3Error::invalid_request(fault.to_string()),
             error @ Error::LeftOut(_) => S3Error::with_message(ErrorCode::InvalidObjectState, error.to_string()),

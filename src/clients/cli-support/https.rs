@@ -220,6 +220,10 @@ impl AdminClient {
         decode(&self.send(Method::PATCH, path, serde_json::to_vec(body)?).await?)
     }
 
+    pub async fn put(&self, path: &str, body: &impl Serialize) -> Result<()> {
+        self.send(Method::PUT, path, serde_json::to_vec(body)?).await.map(drop)
+    }
+
     pub async fn delete(&self, path: &str) -> Result<()> {
         self.send(Method::DELETE, path, Vec::new()).await.map(drop)
     }

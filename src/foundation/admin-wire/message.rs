@@ -15,6 +15,7 @@ pub mod ldap;
 pub mod lost;
 pub mod mail;
 pub mod minio_rights;
+mod mirror;
 mod rate_limit;
 mod region;
 pub mod second_factor;
@@ -37,6 +38,7 @@ pub use cluster::{
 pub use cluster::{GroupSplit, Inventory, InventoryDisk, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
 pub use etag::{BucketETag, SetBucketETag};
 pub use key_range::{GroupKeyRanges, KeyRange, KeyRangeMove, KeyRanges, MergeKeyRanges, SplitKeyRange};
+pub use mirror::{Mirror, Mirrors, SetMirror};
 pub use rate_limit::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
 pub use region::{
     AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,

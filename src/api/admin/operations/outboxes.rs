@@ -135,6 +135,7 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProble
         rule: status.rule,
         bucket_number: format!("{}/{}", user.0, bucket.0),
         rule_number: rule.0,
+        remote: status.destination.remote().map(str::to_owned),
         region: status.destination.region,
         destination: status.destination.bucket,
         versions_behind: status.counts.rows,

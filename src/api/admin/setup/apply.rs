@@ -90,7 +90,7 @@ pub fn ignore_already_exists(outcome: Result<(), Error>) -> Result<(), Error> {
 }
 
 impl Run<'_> {
-    /// Applies all entries. Buckets come last, because their policies may name the other entries.
+    /// Applies all entries. Buckets come late, because their policies may name the other entries.
     async fn apply_all(&mut self) -> Result<()> {
         let document = self.document;
         for user in &document.users {
@@ -110,6 +110,9 @@ impl Run<'_> {
         }
         for bucket in &document.buckets {
             Box::pin(bucket.apply(self)).await.with_context(|| bucket.location.clone())?;
+        }
+        for mirror in &document.mirrors {
+            Box::pin(mirror.apply(self)).await.with_context(|| mirror.location.clone())?;
         }
         Ok(())
     }

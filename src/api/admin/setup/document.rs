@@ -18,6 +18,7 @@ use onggi_services::{KeyPair, Secret};
 
 use crate::setup::bucket::Bucket;
 use crate::setup::fields::{self, Entry, Lookup, Value};
+use crate::setup::mirror::Mirror;
 use crate::setup::team::Team;
 
 /// The owner of every entry that names no owner.
@@ -33,6 +34,7 @@ pub struct Document {
     pub(super) keys: Vec<Key>,
     pub(super) webhooks: Vec<Webhook>,
     pub(super) buckets: Vec<Bucket>,
+    pub(super) mirrors: Vec<Mirror>,
 }
 
 #[derive(Debug)]
@@ -76,7 +78,7 @@ pub struct Webhook {
 impl Document {
     pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
         let root = fields::parse(text, lookup)?;
-        root.check_keys("users teams iam_users keys webhooks buckets")?;
+        root.check_keys("users teams iam_users keys webhooks buckets mirrors")?;
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
@@ -97,6 +99,9 @@ impl Document {
         }
         for entry in named(&root, "buckets")? {
             document.buckets.push(Bucket::parse(entry)?);
+        }
+        for entry in named(&root, "mirrors")? {
+            document.mirrors.push(Mirror::parse(entry)?);
         }
         Ok(document)
     }

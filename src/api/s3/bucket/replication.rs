@@ -9,6 +9,7 @@
 use std::collections::HashSet;
 
 use http::StatusCode;
+use onggi_cluster::metadata::remote::is_remote_name;
 use onggi_cluster::metadata::replication::{Destination, ReplicationRule, RuleFilter};
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::access::authorization::{RequestSender, RestrictedCaller};
@@ -66,6 +67,7 @@ const ROLE_BYTES_MAX: usize = 2048;
 const ACCOUNT_DIGITS: usize = 12;
 
 const BUCKET_ARN: &str = "arn:aws:s3:";
+const REMOTE_ARN: &str = "arn:onggi:remote:::";
 
 pub fn parse_configuration(document: &[u8]) -> Result<ReplicationRules> {
     if document.len() > CONFIGURATION_BYTES_MAX {
@@ -183,8 +185,11 @@ fn parse_status_of(element: &Element, name: &str) -> Result<Option<bool>> {
 }
 
 /// Parses a destination: `arn:aws:s3:::BUCKET` for a bucket of this cluster, `arn:aws:s3:REGION::BUCKET` for one in
-/// another region.
+/// another region, and `arn:onggi:remote:::NAME` for a remote.
 fn parse_bucket_arn(arn: &str) -> Result<Destination> {
+    if let Some(name) = arn.strip_prefix(REMOTE_ARN).filter(|name| is_remote_name(name)) {
+        return Ok(Destination::of_remote(name));
+    }
     let region_and_bucket = arn.strip_prefix(BUCKET_ARN).and_then(|rest| rest.split_once("::"));
     match region_and_bucket {
         Some((region, bucket)) if !region.contains(':') && BucketName::parse(bucket).is_ok() => {
@@ -282,7 +287,11 @@ fn write_filter(xml: &mut XmlWriter, filter: &RuleFilter) {
 
 fn write_destination(xml: &mut XmlWriter, rule: &ReplicationRule) {
     let Destination { region, bucket } = &rule.destination;
-    xml.text("Bucket", &format!("{BUCKET_ARN}{region}::{bucket}"));
+    let arn = match rule.destination.remote() {
+        Some(remote) => format!("{REMOTE_ARN}{remote}"),
+        None => format!("{BUCKET_ARN}{region}::{bucket}"),
+    };
+    xml.text("Bucket", &arn);
     xml.text_if("Account", rule.account.as_deref());
     xml.text_if("StorageClass", rule.storage_class.as_deref());
     if rule.owner_translated {
@@ -313,7 +322,8 @@ pub async fn put_bucket_replication(services: &Services, request: Request) -> Re
         check_named_keys(services, request.restricted.as_ref(), rule).await?;
         check_destination(services, sender.clone(), rule).await?;
     }
-    services.replication.set_rules(&request.principal, &bucket, rules).await?;
+    let is_admin = request.principal.admin && request.restricted.is_none();
+    services.replication.set_rules(&request.principal, &bucket, rules, is_admin).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
@@ -366,7 +376,7 @@ async fn check_named_keys(
 }
 
 async fn check_destination(services: &Services, sender: RequestSender, rule: &ReplicationRule) -> Result<()> {
-    // The services report an invalid bucket name.
+    // The services report an invalid bucket name, and check a remote, which has none.
     let Ok(name) = BucketName::parse(&rule.destination.bucket) else { return Ok(()) };
     let admission = if rule.destination.region.is_empty() {
         services.policies.admit(sender, &name, None).await?

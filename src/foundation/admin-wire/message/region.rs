@@ -165,10 +165,15 @@ pub struct Outbox {
     #[serde(default)]
     #[schema(required)]
     pub rule_number: u32,
-    /// The region of the destination. It is empty if the destination is a bucket of this cluster.
+    /// The region of the destination. It is empty if the destination is a bucket of this cluster, and
+    /// `remote:NAME` for a mirror.
     pub region: String,
-    /// The name of the destination bucket.
+    /// The name of the destination bucket. It is empty for a mirror.
     pub destination: String,
+    /// The name of the remote, or null if the destination is no mirror.
+    #[serde(default)]
+    #[schema(required)]
+    pub remote: Option<String>,
     /// The number of versions that wait to be sent.
     pub versions_behind: u64,
     /// The largest value of `versions_behind` since the destination was last up to date.
