@@ -5,7 +5,9 @@ use clap::Subcommand;
 
 use crate::cli::user::{Quota, parse_quota};
 use crate::cli::{key_range, limit};
-use onggi_admin::message::{Bucket, BucketETag, Buckets, CreateBucket, RateLimitKind, SetBucketETag, UpdateBucket};
+use onggi_admin::message::{
+    Bucket, BucketETag, Buckets, CreateBucket, RateLimitKind, SetBucketClass, SetBucketETag, UpdateBucket,
+};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
 use onggi_formats::percent::segment;
@@ -43,6 +45,13 @@ pub enum BucketCommand {
         /// `opaque` leaves out the MD5 of uploads without Content-MD5, and `default` follows the setting `s3.etag`
         #[arg(value_enum)]
         etag: BucketETag,
+    },
+    /// Choose the storage class of a bucket's new objects, unless their request names one
+    Class {
+        name: String,
+        /// A class of Amazon S3 like `STANDARD` or `GLACIER_IR`, or a class that has a tier
+        #[arg(value_name = "CLASS")]
+        storage_class: String,
     },
     /// Limit the requests and bytes per second of a bucket; an option that is left out keeps its limit
     Limit {
@@ -97,6 +106,14 @@ pub async fn run(client: &AdminClient, command: BucketCommand, json: bool) -> Re
         BucketCommand::Etag { name, etag } => {
             let path = format!("/buckets/{}/etag", segment(&name));
             print_buckets(vec![client.post(&path, &SetBucketETag { etag }).await?], json)
+        }
+        BucketCommand::Class { name, storage_class } => {
+            let path = format!("/buckets/{}/storage-class", segment(&name));
+            let bucket: Bucket = client.post(&path, &SetBucketClass { storage_class }).await?;
+            if json {
+                return print_buckets(vec![bucket], json);
+            }
+            output::done(json, &format!("new objects in bucket {name} get the class {}", bucket.storage_class))
         }
         BucketCommand::Limit { name, rates } => limit::set(client, RateLimitKind::Bucket, name, rates, json).await,
         BucketCommand::Ranges { name } => key_range::list(client, &name, json).await,

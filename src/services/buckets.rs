@@ -131,6 +131,9 @@ impl BucketService {
         name: &BucketName,
         setting: BucketSetting,
     ) -> Result<()> {
+        if let BucketSetting::DefaultClass(class) = setting {
+            self.metadata.require_class(class).await?;
+        }
         let in_bucket = self.metadata.read_bucket_of(self.owner(name).await?, name, |_, _, _| Ok(())).await?;
         let owner = in_bucket.owner;
         let bucket = in_bucket.bucket.id;
@@ -241,6 +244,9 @@ impl BucketService {
     ) -> Result<()> {
         if let BucketSetting::Policy(document) = setting {
             setting = BucketSetting::Policy(self.policies.validate_new_policy(principal, name, document).await?);
+        }
+        if let BucketSetting::DefaultClass(class) = setting {
+            self.metadata.require_class(class).await?;
         }
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
         let change = OwnerChange::SetBucketSetting { bucket: bucket.id, setting };

@@ -6,6 +6,7 @@
 mod already_deleted;
 pub mod body;
 pub(crate) mod bucket_view;
+mod classes;
 mod copy;
 pub mod encryption;
 pub(crate) mod found;
@@ -82,7 +83,8 @@ pub struct PutOptions {
     /// Kind of the event for notifications.
     pub event: EventKind,
     pub encryption: Encryption,
-    pub storage_class: StorageClass,
+    /// `None` stands for the default of the bucket.
+    pub storage_class: Option<StorageClass>,
     /// Set if the object is imported. It then has no lock.
     pub origin: Option<Origin>,
     /// Set if the client compares the ETag with an MD5 that it has not sent, and fails on an opaque ETag.
@@ -163,8 +165,8 @@ impl ObjectService {
         }
         let mut encryption = options.encryption.or_bucket_default(&bucket);
         let acl = options.acl;
-        let storage_class = options.storage_class;
         let origin = options.origin;
+        let storage_class = self.class_of_new_object(options.storage_class, &bucket, origin.is_some()).await?;
         let mut version_options = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
         let target_bucket = TargetBucket { user: principal.user, bucket: &bucket };
         let own_key = self.encryption.key_for_new_object(&encryption, target_bucket, &mut version_options).await?;
@@ -309,6 +311,7 @@ impl ObjectService {
         {
             return Err(Error::Vanished);
         }
+        let restore = version.restore_status();
         let VersionKind::Object(object) = version.kind else {
             return Err(Error::DeleteMarker { marker: Box::new(version), is_explicit_version });
         };
@@ -331,6 +334,7 @@ impl ObjectService {
             customer_key: None,
             unsealed: None,
             storage_class: version.options.storage_class,
+            restore,
             object,
             manifest,
         })

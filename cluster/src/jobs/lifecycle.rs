@@ -1,6 +1,6 @@
 //! Lifecycle job: checks the buckets that have lifecycle rules, and proposes to delete what has expired. This module
 //! schedules and paces the steps, and counts the deleted items. `lifecycle` decides what has expired, and `apply`
-//! deletes it.
+//! deletes it. The job also begins the transitions that are due, whose bytes the job `transitions` then moves.
 //!
 //! Invariant: while no bucket is marked, the job waits for a change of the system group and costs nothing.
 
@@ -22,6 +22,7 @@ use crate::metadata::object::query::ListVersions;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::transition::MoveStep;
 use crate::metadata::upload::query::ListUploads;
 use crate::metadata::upload::{self, UploadRecord};
 use crate::metadata::view::MetadataView;
@@ -153,7 +154,7 @@ impl LifecycleJob {
         }
         let before = self.status();
         for prefix in rules.version_prefixes() {
-            self.expire_versions(owner, bucket, prefix).await?;
+            self.apply_to_versions(owner, bucket, prefix).await?;
         }
         for prefix in rules.upload_prefixes() {
             self.abort_uploads(owner, bucket, prefix).await?;
@@ -173,7 +174,7 @@ impl LifecycleJob {
         Ok(rules.day_ms())
     }
 
-    async fn expire_versions(&self, owner: OwnerKey, bucket: BucketId, prefix: String) -> Result<()> {
+    async fn apply_to_versions(&self, owner: OwnerKey, bucket: BucketId, prefix: String) -> Result<()> {
         let space = BucketSpace::new(owner, bucket);
         let now_ms = self.client.now_ms();
         let mut list = ListVersions { prefix, limit: PAGE, ..ListVersions::default() };
@@ -194,6 +195,10 @@ impl LifecycleJob {
                 self.counts.expired_versions.fetch_add(expired as u64, Ordering::Relaxed);
                 // A command that is full leaves the rest to the next one.
                 versions.drain(..deleted.len());
+            }
+            for versions in page.transitions.chunks(EXPIRED_AT_ONCE) {
+                let step = MoveStep::BeginTransitions { versions: versions.to_vec() };
+                self.commit(owner, OwnerChange::MoveVersions { bucket, step }).await?;
             }
             if page.next.is_none() {
                 return Ok(());

@@ -240,13 +240,15 @@ fn unavailable(reason: &'static str) -> S3Error {
 
 /// Parses the event filter from the query. The result has no owner and no bucket yet.
 fn filter(query: &Query, is_minio: bool) -> Result<EventFilter> {
-    // Lifecycle expiration cannot be watched, because no request causes it.
-    let object_events = event_names().filter(|name| !name.starts_with("s3:LifecycleExpiration:"));
+    // The events of lifecycle rules and restores cannot be watched, because background jobs cause them.
+    let is_of_job = |name: &str| name.starts_with("s3:Lifecycle") || name.starts_with("s3:ObjectRestore:");
+    let object_events = event_names().filter(|name| !is_of_job(name));
     let known: Vec<&str> = object_events.chain([BUCKET_CREATED, BUCKET_REMOVED]).collect();
     let mut events = BTreeSet::new();
     for (_, pattern) in query.iter().filter(|(name, _)| *name == "events") {
         let is_known = known.iter().any(|name| pattern_matches_event(pattern, name))
-            || (is_minio && dialect::notification::is_minio_event(pattern));
+            || (is_minio
+                && (dialect::notification::is_minio_event(pattern) || pattern.starts_with("s3:ObjectRestore:")));
         if !is_known {
             return Err(S3Error::not_implemented(&format!("Watching the event {pattern}")));
         }

@@ -129,7 +129,8 @@ fn version_of(route: &Route) -> Option<VersionSelector> {
     use Operation::{GetObjectLegalHold, GetObjectRetention, PutObjectLegalHold, PutObjectRetention};
     let is_object_lock =
         matches!(route.operation, GetObjectLegalHold | GetObjectRetention | PutObjectLegalHold | PutObjectRetention);
-    let has_versions = is_object_lock || route.operation.row().policy.len() > 1;
+    let has_versions =
+        is_object_lock || route.operation == Operation::RestoreObject || route.operation.row().policy.len() > 1;
     let version = if has_versions { route.query.get("versionId") } else { None };
     versioning::parse_id(version).ok()
 }

@@ -224,6 +224,7 @@ error_codes! {
     MetadataTooLarge BAD_REQUEST "Your metadata headers exceed the maximum allowed metadata size";
     MethodNotAllowed METHOD_NOT_ALLOWED "The specified method is not allowed against this resource.";
     NotImplemented NOT_IMPLEMENTED "A header or operation you provided implies functionality that is not implemented.";
+    RestoreAlreadyInProgress CONFLICT "Object restore is already in progress.";
     RequestHeaderSectionTooLarge BAD_REQUEST "Your request header section exceeds the maximum allowed size.";
     TooManyBuckets BAD_REQUEST "You have attempted to create more buckets than allowed.";
     XMinioInvalidObjectName BAD_REQUEST "Object name contains unsupported characters.";

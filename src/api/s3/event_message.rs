@@ -2,7 +2,7 @@
 //! the two additional names that receivers for MinIO read.
 
 use onggi_cluster::id::UserId;
-use onggi_cluster::metadata::notification::EventRequest;
+use onggi_cluster::metadata::notification::{EventKind, EventRequest};
 use onggi_cluster::metadata::object::alias;
 use onggi_cluster::notification::Event;
 use onggi_formats::http::{etag, timestamp};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::api::HOST_ID;
 
-/// The principal and the source address in events that lifecycle rules cause.
+/// The principal and the source address in events that lifecycle rules and restores cause.
 const SERVICE: &str = "s3.amazonaws.com";
 
 /// Returns the details of a request that event messages contain.
@@ -53,6 +53,8 @@ pub(crate) fn bucket_event(event: &Event) -> BucketEvent {
         version: record.version.map(|version| alias::id_text(version, false, record.alias)),
         bytes: record.bytes,
         etag: record.etag.as_ref().map(etag::bare),
+        storage_class: record.class.map(|event| event.class.to_string()),
+        restore_expires_ms: record.class.and_then(|event| event.expires_ms),
         ..BucketEvent::caused_by(record.request.as_ref())
     }
 }
@@ -72,15 +74,16 @@ pub fn build_message(event: &BucketEvent, rule: &str, sequencer: u64, region: &s
     if let Some(version) = &event.version {
         object["versionId"] = version.as_str().into();
     }
-    let is_expiry = name.starts_with("s3:LifecycleExpiration:");
-    json!({"EventName": name, "Key": format!("{bucket}/{key}"), "Records": [{
-        "eventVersion": if is_expiry { "2.3" } else { "2.1" },
+    let is_of_job = name.starts_with("s3:Lifecycle")
+        || [EventKind::RestoreCompleted, EventKind::RestoreExpired].iter().any(|kind| kind.name() == name);
+    let mut message = json!({"EventName": name, "Key": format!("{bucket}/{key}"), "Records": [{
+        "eventVersion": if is_of_job { "2.3" } else { "2.1" },
         "eventSource": "aws:s3",
         "awsRegion": region,
         "eventTime": timestamp::iso_8601(event.time_ms),
         "eventName": name.trim_start_matches("s3:"),
-        "userIdentity": {"principalId": if is_expiry { SERVICE } else { &event.principal_id }},
-        "requestParameters": {"sourceIPAddress": if is_expiry { SERVICE } else { &event.source_ip }},
+        "userIdentity": {"principalId": if is_of_job { SERVICE } else { &event.principal_id }},
+        "requestParameters": {"sourceIPAddress": if is_of_job { SERVICE } else { &event.source_ip }},
         "responseElements": {"x-amz-request-id": event.request_id, "x-amz-id-2": HOST_ID},
         "s3": {
             "s3SchemaVersion": "1.0",
@@ -92,7 +95,18 @@ pub fn build_message(event: &BucketEvent, rule: &str, sequencer: u64, region: &s
             },
             "object": object,
         },
-    }]})
+    }]});
+    let class = &event.storage_class;
+    if let Some(expires_ms) = event.restore_expires_ms {
+        message["Records"][0]["glacierEventData"] = json!({"restoreEventData": {
+            "lifecycleRestorationExpiryTime": timestamp::iso_8601(expires_ms),
+            "lifecycleRestoreStorageClass": class,
+        }});
+    } else if name == EventKind::Transitioned.name() {
+        message["Records"][0]["lifecycleEventData"] =
+            json!({"transitionEventData": {"destinationStorageClass": class}});
+    }
+    message
 }
 
 /// Encodes a key like a form field, except for slashes.
@@ -106,7 +120,7 @@ fn encoded(key: &str) -> String {
 mod tests {
     use expect_test::expect;
     use onggi_cluster::id::VersionId;
-    use onggi_cluster::metadata::notification::{EventKind, EventRecord};
+    use onggi_cluster::metadata::notification::EventRecord;
     use onggi_cluster::metadata::object::ETag;
 
     use crate::event_message::*;

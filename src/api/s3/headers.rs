@@ -43,11 +43,13 @@ pub fn redirect_location(headers: &HeaderMap) -> Result<Option<String>> {
     }
 }
 
-/// Parses `x-amz-storage-class`. Other classes were refused (`request_fields`).
-pub fn storage_class(headers: &HeaderMap) -> StorageClass {
-    match headers.get(&STORAGE_CLASS).map(HeaderValue::as_bytes) {
-        Some(b"REDUCED_REDUNDANCY") => StorageClass::ReducedRedundancy,
-        _ => StorageClass::Standard,
+/// Parses `x-amz-storage-class`. The services check that the class exists.
+pub fn storage_class(headers: &HeaderMap) -> Result<Option<StorageClass>> {
+    let Some(value) = headers.get(&STORAGE_CLASS) else { return Ok(None) };
+    let name = String::from_utf8_lossy(value.as_bytes());
+    match StorageClass::parse(&name) {
+        Some(class) => Ok(Some(class)),
+        None => Err(S3Error::new(ErrorCode::InvalidStorageClass).field("StorageClassRequested", name)),
     }
 }
 

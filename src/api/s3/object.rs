@@ -11,5 +11,6 @@ pub mod new_object;
 pub mod origin;
 pub mod post;
 pub mod read;
+pub mod restore;
 pub mod tagging;
 pub mod write;

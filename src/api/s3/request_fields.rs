@@ -21,7 +21,7 @@ use crate::router::Operation::{
     ListObjects, ListObjectsV2, ListParts, PutBucketAcl, PutBucketLifecycleConfiguration,
     PutBucketNotificationConfiguration, PutBucketPolicy, PutBucketReplication, PutBucketVersioning, PutObject,
     PutObjectAcl, PutObjectLegalHold, PutObjectLockConfiguration, PutObjectRetention, PutObjectTagging, RenameObject,
-    UploadPart, UploadPartCopy,
+    RestoreObject, UploadPart, UploadPartCopy,
 };
 use crate::router::Query;
 use crate::xml::reader::{Element, malformed};
@@ -70,7 +70,7 @@ pub const HEADERS: &[Row] = &[
     ),
     (&[CreateBucket], "x-amz-object-ownership", Supported),
     (&[RenameObject], "x-amz-acl", Only(&["private", "bucket-owner-full-control", "bucket-owner-read"])),
-    (WRITES, "x-amz-storage-class", Only(&["STANDARD", "REDUCED_REDUNDANCY"])),
+    (WRITES, "x-amz-storage-class", Supported),
     (&[RenameObject], "x-amz-storage-class", Only(&["STANDARD"])),
     (
         &[RenameObject],
@@ -155,7 +155,7 @@ pub const HEADERS: &[Row] = &[
     (&[DeleteObject], "x-amz-if-match-last-modified-time x-amz-if-match-size", Refused),
     (&[DeleteObject, DeleteObjects, PutObjectRetention], "x-amz-bypass-governance-retention", Supported),
     (&[DeleteObject, DeleteObjects, PutBucketVersioning], "x-amz-mfa", Ignored("no bucket can ask for it")),
-    (LISTINGS, "x-amz-optional-object-attributes", Ignored("no object has any of them")),
+    (LISTINGS, "x-amz-optional-object-attributes", Supported),
     (&[DeleteObject], "x-minio-force-delete", Only(&["false"])),
     (&[PutObject, CreateMultipartUpload, DeleteObject], "x-amz-onggi-origin", Supported),
     (&[], "x-amz-onggi-origin", Refused),
@@ -238,6 +238,7 @@ pub const PARAMETERS: &[Row] = &[
             PutObjectRetention,
             GetObjectLegalHold,
             PutObjectLegalHold,
+            RestoreObject,
         ],
         "versionId",
         Supported,

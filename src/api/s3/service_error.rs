@@ -192,6 +192,12 @@ fn from_refusal(refusal: Refusal) -> S3Error {
             "A replication configuration is present on this bucket, so you cannot change the versioning state or enable Object Lock. \
              First delete the replication configuration.",
         ),
+        Refusal::NoSuchClass => S3Error::new(ErrorCode::InvalidStorageClass),
+        Refusal::NotArchived => S3Error::with_message(
+            ErrorCode::InvalidObjectState,
+            "Restore is not allowed for the object's current storage class",
+        ),
+        Refusal::RestoreInProgress => S3Error::new(ErrorCode::RestoreAlreadyInProgress),
         Refusal::TokenReused => S3Error::new(ErrorCode::IdempotencyParameterMismatch),
         Refusal::TooManyTags { limit } => {
             S3Error::with_message(ErrorCode::BadRequest, format!("Bucket tags cannot be greater than {limit}"))

@@ -16,7 +16,7 @@ use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_formats::percent::segment;
 use onggi_metadata::object::alias::id_text;
 use onggi_metadata::object::import::{Origin, OriginId};
-use onggi_metadata::object::{ETag, Pairs};
+use onggi_metadata::object::{ETag, Pairs, StorageClass};
 
 use crate::listing::{Entry, NULL};
 use crate::original::{EtagUnverified, Gone, Lock, Opened, SourceVersion, Span, digest, tags_in, text};
@@ -293,6 +293,9 @@ impl Version<'_> {
         for name in head.keys().map(|name| name.as_str()).filter(is_kept) {
             let values: Vec<_> = head.get_all(name).iter().map(|value| value.as_bytes()).collect();
             call = call.header(name, values.join(&b','));
+        }
+        if let Some(class) = text(head, "x-amz-storage-class").and_then(StorageClass::parse) {
+            call = call.header("x-amz-storage-class", class.to_string());
         }
         let tags: Vec<_> = tags.iter().map(|(name, value)| format!("{}={}", segment(name), segment(value))).collect();
         if !tags.is_empty() {

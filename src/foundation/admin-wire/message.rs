@@ -22,6 +22,7 @@ pub mod second_factor;
 mod setup;
 pub mod space;
 mod status;
+mod storage_class;
 mod team;
 
 use std::collections::BTreeMap;
@@ -52,6 +53,7 @@ pub use region::{
 pub use setup::{AppliedSetup, ApplySetup};
 pub use status::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safety, Scrub, Status, Sweep};
 pub use status::{describe_losses, describe_survival};
+pub use storage_class::SetBucketClass;
 pub use team::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 
 /// A new user.
@@ -321,6 +323,10 @@ pub struct Bucket {
     #[serde(default)]
     #[schema(required)]
     pub etag: BucketETag,
+    /// The storage class of new objects whose request names none.
+    #[serde(default)]
+    #[schema(required)]
+    pub storage_class: String,
 }
 
 /// A change to a bucket.

@@ -87,6 +87,7 @@ actions! {
     GetObjectVersionAcl Object level 2;
     PutObjectAcl Object level 2;
     PutObjectVersionAcl Object level 2;
+    RestoreObject Object level 4;
 
     BypassGovernanceRetention Object level 2, reserved;
     GetObjectLegalHold Object level 2, reserved;
@@ -164,7 +165,7 @@ impl Action {
 
     /// Returns whether policies could name the action in any statement before a request needed it.
     pub fn was_unused(self) -> bool {
-        matches!(self, Self::PutAccelerateConfiguration | Self::PutBucketRequestPayment)
+        matches!(self, Self::PutAccelerateConfiguration | Self::PutBucketRequestPayment | Self::RestoreObject)
     }
 
     fn service(self) -> &'static str {
@@ -196,7 +197,7 @@ const UNUSED: &str = "CreateBucketMetadataTableConfiguration DeleteBucketMetadat
     GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionTorrent InitiateReplication \
     ObjectOwnerOverrideToBucketOwner PauseReplication PutAnalyticsConfiguration PutBucketAbac \
     PutIntelligentTieringConfiguration \
-    PutInventoryConfiguration PutMetricsConfiguration RestoreObject UpdateObjectEncryption";
+    PutInventoryConfiguration PutMetricsConfiguration UpdateObjectEncryption";
 
 /// Returns whether the pattern names an action of Amazon S3 that no request needs here.
 pub fn is_unused(pattern: &str) -> bool {

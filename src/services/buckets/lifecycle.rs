@@ -2,6 +2,7 @@
 //! makes sure that the rules of every bucket are processed. The S3 API parses the rules, and the cluster's `lifecycle`
 //! applies them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use onggi_cluster::metadata::field::Field;
@@ -29,6 +30,11 @@ impl LifecycleService {
         Self { metadata, short_day }
     }
 
+    /// Returns the length of a day, if it is shortened for tests.
+    pub fn short_day(&self) -> Option<Duration> {
+        self.short_day
+    }
+
     /// Returns the bucket's lifecycle rules, or `None` if it has none.
     pub async fn rules(&self, principal: &Principal, bucket: &BucketName) -> Result<Option<LifecycleRecord>> {
         let in_bucket = self
@@ -50,9 +56,13 @@ impl LifecycleService {
             None => LifecycleOptions::Usual { small_objects },
             Some(day) => LifecycleOptions::ShortDays { small_objects, day_ms: day.as_millis() as u64 },
         };
-        // Check the level before the bucket is marked.
-        self.metadata.require_level(options.needed_level()).await?;
+        let classes: BTreeSet<_> = rules.iter().flat_map(|rule| &rule.transitions).map(|to| to.class).collect();
+        for class in classes {
+            self.metadata.require_class(class).await?;
+        }
         let lifecycle = LifecycleRecord { rules, options };
+        // Check the level before the bucket is marked.
+        self.metadata.require_level(lifecycle.needed_level()).await?;
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
         let user = principal.user;
         let bucket = in_bucket.bucket.id;

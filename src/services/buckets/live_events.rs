@@ -64,6 +64,12 @@ pub struct BucketEvent {
     /// The stored headers of the object, with names in lower case.
     #[serde(default)]
     pub headers: Pairs,
+    /// The storage class after a transition or a step of a restore.
+    #[serde(default)]
+    pub storage_class: Option<String>,
+    /// When the restored copy expires.
+    #[serde(default)]
+    pub restore_expires_ms: Option<u64>,
 }
 
 /// An object whose change somebody may be watching.

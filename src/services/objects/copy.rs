@@ -36,8 +36,8 @@ pub struct CopyOptions {
     pub acl: Option<Acl>,
     /// The requested encryption. The copy of an encrypted source is encrypted in any case.
     pub encryption: Encryption,
-    /// The storage class. The caller decides whether it is that of the source.
-    pub storage_class: StorageClass,
+    /// The storage class. `None` stands for the default of the bucket, and not for the class of the source.
+    pub storage_class: Option<StorageClass>,
 }
 
 impl ObjectService {
@@ -85,7 +85,7 @@ impl ObjectService {
         };
         let InBucket { owner, bucket, found: rules } = admitted;
         let acl = options.acl;
-        let storage_class = options.storage_class;
+        let storage_class = self.class_of_new_object(options.storage_class, &bucket, false).await?;
         let mut version_options = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
         let target_bucket = TargetBucket { user: principal.user, bucket: &bucket };
         self.encryption

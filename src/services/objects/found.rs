@@ -16,6 +16,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{Content, CustomerKeyRecord, ObjectRecord, StorageClass};
 use onggi_cluster::metadata::replication::ReplicationState;
+use onggi_cluster::metadata::transition::RestoreStatus;
 use onggi_cluster::metadata::upload::{self, ManifestRecord, PartRecord};
 use onggi_cluster::{ContentStream, DataClient, DataKey, ErrorKind as ClusterErrorKind};
 use onggi_minio_data::Unsealed;
@@ -62,6 +63,7 @@ pub struct FoundObject {
     /// The seal of an object that MinIO has encrypted, once `unlock` has opened it.
     pub(crate) unsealed: Option<Arc<Unsealed>>,
     pub storage_class: StorageClass,
+    pub restore: Option<RestoreStatus>,
     pub object: ObjectRecord,
     /// Only set for content in parts.
     pub(crate) manifest: Option<ManifestRecord>,
@@ -425,6 +427,7 @@ mod tests {
             customer_key: None,
             unsealed: None,
             storage_class: StorageClass::Standard,
+            restore: None,
             object,
             manifest: Some(ManifestRecord { parts: vec![(1, 10), (4, 5)] }),
         }

@@ -63,7 +63,8 @@ pub struct CreateOptions {
     pub acl: Option<Acl>,
     /// The encryption. A customer key must also be sent with each part.
     pub encryption: Encryption,
-    pub storage_class: StorageClass,
+    /// `None` stands for the default of the bucket.
+    pub storage_class: Option<StorageClass>,
     /// Set if the object is imported. It then has no lock.
     pub origin: Option<Origin>,
 }
@@ -158,6 +159,8 @@ impl MultipartService {
             Encryption::None if self.data.encrypts_all() => Encryption::Cluster,
             encryption => encryption,
         };
+        let storage_class =
+            self.objects.class_of_new_object(storage_class, &in_bucket.bucket, origin.is_some()).await?;
         let mut version_options = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
         let target_bucket = TargetBucket { user: principal.user, bucket: &in_bucket.bucket };
         self.encryption.key_for_new_object(&encryption, target_bucket, &mut version_options).await?;

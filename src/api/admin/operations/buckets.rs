@@ -9,8 +9,10 @@ use http::StatusCode;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::bucket::{BucketRecord, BucketSetting, Versioning};
+use onggi_cluster::metadata::object::StorageClass;
+use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::usage::DAYS;
-use onggi_services::{BucketName, CredentialCheck, Principal};
+use onggi_services::{BucketName, CredentialCheck, Error, Principal};
 use onggi_web_middleware::routes;
 use onggi_web_middleware::usage_json::UsageJson;
 use serde::Deserialize;
@@ -18,7 +20,7 @@ use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::{Bucket, Buckets, CreateBucket, SetBucketETag, UpdateBucket};
+use crate::message::{Bucket, Buckets, CreateBucket, SetBucketClass, SetBucketETag, UpdateBucket};
 use crate::operations::{Subject, wire};
 
 /// The number of buckets that are read at a time. The response contains all buckets.
@@ -34,6 +36,7 @@ pub fn subject() -> Subject {
             routes!(list_buckets, create_bucket),
             routes!(delete_bucket, update_bucket),
             routes!(set_bucket_etag),
+            routes!(set_bucket_class),
             routes!(usage),
         ],
     }
@@ -137,6 +140,32 @@ pub async fn set_bucket_etag(
     Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
 
+/// Choose the default storage class of a bucket
+///
+/// It applies to new objects whose request names no class. Existing objects keep their classes.
+#[utoipa::path(
+    post, path = "/buckets/{name}/storage-class", request_body = SetBucketClass,
+    params(("name" = String, Path, description = "The name of the bucket.")), responses((status = 200, body = Bucket)),
+)]
+pub async fn set_bucket_class(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<Bucket>> {
+    let SetBucketClass { storage_class } = wire::parse(&body)?;
+    let class = StorageClass::parse(&storage_class).ok_or(Error::Refused(Refusal::NoSuchClass))?;
+    let name = BucketName::parse(&name)?;
+    let buckets = &api.services.buckets;
+    let owner = api.principal(&admin, buckets.owner(&name).await?).await?;
+    if name.is_drive() {
+        return Err(AdminError::conflict("the bucket is the drive of a user, whose files have no storage class"));
+    }
+    buckets.set_as_operator(&admin.credential_check, &name, BucketSetting::DefaultClass(class)).await?;
+    let record = buckets.get(&owner, &name).await?;
+    Ok(Json(describe_bucket(&api, &owner, record).await?))
+}
+
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -210,6 +239,7 @@ async fn describe_bucket(api: &AdminApi, owner: &Principal, record: BucketRecord
         quota_bytes: record.quota_bytes,
         growth_bytes: 0,
         etag: record.etag_mode.into(),
+        storage_class: record.default_class.to_string(),
     })
 }
 

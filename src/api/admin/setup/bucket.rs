@@ -6,8 +6,8 @@ use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::bucket::{BucketEncryption, BucketRecord, BucketSetting, Versioning};
 use onggi_cluster::metadata::lifecycle::{LifecycleRule, SmallObjects};
 use onggi_cluster::metadata::notification::NotificationRule;
-use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::lock::DefaultRetention;
+use onggi_cluster::metadata::object::{Pairs, StorageClass};
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_formats::text::straightened;
 use onggi_s3::bucket::cors::{self, CorsRule};
@@ -43,6 +43,7 @@ pub struct Bucket {
     lifecycle: Option<Vec<LifecycleRule>>,
     encryption: Option<BucketEncryption>,
     etag: Option<BucketETag>,
+    storage_class: Option<StorageClass>,
     tags: Pairs,
     notifications: Option<Vec<NotificationRule>>,
 }
@@ -59,7 +60,7 @@ impl Bucket {
     pub fn parse(entry: &Entry) -> Result<Self> {
         entry.check_keys(
             "owner versioning object_lock quota public_read policy cors expire_days expire_old_versions_days lifecycle \
-             encryption etag tags notifications",
+             encryption etag storage_class tags notifications",
         )?;
         let bucket = Self {
             location: entry.location(),
@@ -74,6 +75,7 @@ impl Bucket {
             lifecycle: parse_lifecycle(entry)?,
             encryption: entry.read("encryption", parse_encryption)?,
             etag: entry.read("etag", parse_etag)?,
+            storage_class: entry.read("storage_class", parse_class)?,
             tags: entry.read("tags", parse_tags)?.unwrap_or_default(),
             notifications: entry.read("notifications", parse_notifications)?,
         };
@@ -209,6 +211,9 @@ impl Bucket {
         if let Some(mode) = self.etag.map(BucketETag::mode).filter(|mode| *mode != record.etag_mode) {
             settings.push(("ETags", BucketSetting::ETagMode(mode)));
         }
+        if let Some(class) = self.storage_class.filter(|class| *class != record.default_class) {
+            settings.push(("storage class", BucketSetting::DefaultClass(class)));
+        }
         if let Some(cors) = self.cors.clone().filter(|cors| *cors.as_bytes() != *record.cors) {
             settings.push(("CORS rules", BucketSetting::Cors(cors.into())));
         }
@@ -336,6 +341,10 @@ fn parse_encryption(value: &Value) -> Result<BucketEncryption> {
 
 fn parse_etag(value: &Value) -> Result<BucketETag> {
     serde_json::from_value(Json::String(value.trimmed_text()?)).ok().context("expected md5, opaque or default")
+}
+
+fn parse_class(value: &Value) -> Result<StorageClass> {
+    StorageClass::parse(&value.trimmed_text()?).context("expected the name of a storage class, in capital letters")
 }
 
 fn parse_tags(value: &Value) -> Result<Pairs> {

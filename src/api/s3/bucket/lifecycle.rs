@@ -7,6 +7,8 @@
 //! Invariant: a rule is returned with all its elements and in the same schema version, because Terraform compares it
 //! with what it sent.
 
+pub(crate) mod transitions;
+
 use http::{HeaderMap, HeaderName, StatusCode};
 use onggi_cluster::metadata::lifecycle::{
     Expiration, FilterForm, LifecycleFilter, LifecycleRule, NoncurrentExpiration, SmallObjects,
@@ -34,8 +36,9 @@ pub const DOCUMENT: Document = &[
     ("LifecycleConfiguration", "Rule*", ""),
     (
         "Rule",
-        "ID Status Prefix Filter Expiration NoncurrentVersionExpiration AbortIncompleteMultipartUpload",
-        "Transition NoncurrentVersionTransition",
+        "ID Status Prefix Filter Expiration NoncurrentVersionExpiration AbortIncompleteMultipartUpload Transition* \
+         NoncurrentVersionTransition*",
+        "",
     ),
     ("Filter", "Prefix Tag ObjectSizeGreaterThan ObjectSizeLessThan And", ""),
     ("And", "Prefix Tag* ObjectSizeGreaterThan ObjectSizeLessThan", ""),
@@ -43,6 +46,8 @@ pub const DOCUMENT: Document = &[
     ("Expiration", "Days Date ExpiredObjectDeleteMarker", ""),
     ("NoncurrentVersionExpiration", "NoncurrentDays NewerNoncurrentVersions", ""),
     ("AbortIncompleteMultipartUpload", "DaysAfterInitiation", ""),
+    ("Transition", "Days Date StorageClass", ""),
+    ("NoncurrentVersionTransition", "NoncurrentDays NewerNoncurrentVersions StorageClass", ""),
 ];
 
 pub(crate) const DAY_S: u64 = 86_400;
@@ -55,7 +60,13 @@ const KEPT_MAX: u32 = 100;
 /// The largest object size that Amazon S3 accepts in a filter.
 const FILTER_BYTES_MAX: u64 = 1_099_511_627_776_000;
 
-const ACTIONS: [&str; 3] = ["Expiration", "NoncurrentVersionExpiration", "AbortIncompleteMultipartUpload"];
+const ACTIONS: [&str; 5] = [
+    "Expiration",
+    "NoncurrentVersionExpiration",
+    "AbortIncompleteMultipartUpload",
+    "Transition",
+    "NoncurrentVersionTransition",
+];
 
 pub fn parse_configuration(document: &[u8]) -> Result<Vec<LifecycleRule>> {
     let root = parse(document, "LifecycleConfiguration")?;
@@ -89,9 +100,10 @@ fn parse_rule(rule: &Element, is_v1_schema: bool) -> Result<LifecycleRule> {
         noncurrent: rule.child("NoncurrentVersionExpiration").map(parse_noncurrent).transpose()?,
         upload_days: rule.child("AbortIncompleteMultipartUpload").map(parse_upload_days).transpose()?,
         filter,
-        transitions: Vec::new(),
+        transitions: transitions::parse(rule, false)?,
     };
     check_combinations(&parsed)?;
+    transitions::check(&parsed)?;
     Ok(parsed)
 }
 
@@ -234,6 +246,7 @@ fn write_rule(xml: &mut XmlWriter, rule: &LifecycleRule) {
     if let Some(days) = rule.upload_days {
         xml.nest("AbortIncompleteMultipartUpload", |xml| xml.number("DaysAfterInitiation", days));
     }
+    transitions::write(xml, &rule.transitions);
 }
 
 pub(crate) fn write_criteria(xml: &mut XmlWriter, filter: &LifecycleFilter) {
@@ -257,8 +270,7 @@ const ABORT_DATE: HeaderName = HeaderName::from_static("x-amz-abort-date");
 
 const ABORT_RULE_ID: HeaderName = HeaderName::from_static("x-amz-abort-rule-id");
 
-/// This header's value is stored and returned, but has no effect, because objects are never moved to another storage
-/// class.
+/// Says which transitions move objects below 128 KiB.
 pub const SMALL_OBJECTS: HeaderName = HeaderName::from_static("x-amz-transition-default-minimum-object-size");
 
 /// Adds the header that says when an object expires.

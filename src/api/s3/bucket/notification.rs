@@ -225,7 +225,7 @@ mod tests {
         for (rules, code, message) in [
             ("<EventBridgeConfiguration/>".to_owned(), ErrorCode::NotImplemented, "EventBridgeConfiguration"),
             ("<TopicConfiguration/>".to_owned(), ErrorCode::NotImplemented, "TopicConfiguration"),
-            (filtered("s3:ObjectRestore:*", ""), ErrorCode::NotImplemented, "s3:ObjectRestore:*"),
+            (filtered("s3:Replication:*", ""), ErrorCode::NotImplemented, "s3:Replication:*"),
             (filtered("put", ""), ErrorCode::InvalidArgument, "not supported"),
             (rule(QUEUE), ErrorCode::MalformedXML, ""),
             (rule("<Event>s3:ObjectCreated:*</Event>"), ErrorCode::MalformedXML, ""),

@@ -13,7 +13,7 @@ use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::{BucketName, Principal, Services};
 use percent_encoding::percent_decode_str;
 
-use crate::bucket::lifecycle::{self, DAY_S, EXPIRATION, parse_upload_days, write_criteria, write_if};
+use crate::bucket::lifecycle::{self, DAY_S, EXPIRATION, parse_upload_days, transitions, write_criteria, write_if};
 use crate::bucket::rules::{
     RULES_MAX, assign_missing_ids, find_repeated, parse_id, parse_prefix, parse_status, parse_unchecked, write_status,
 };
@@ -33,6 +33,7 @@ pub async fn parse_for_bucket(
     // A document that such a store has always accepted keeps its meaning.
     if services.dialect().has_literal_keys()
         && let Ok(rules) = lifecycle::parse_configuration(document)
+        && rules.iter().all(|rule| rule.transitions.is_empty())
     {
         return Ok(rules);
     }
@@ -62,9 +63,6 @@ fn parse_configuration(document: &[u8]) -> Result<Vec<LifecycleRule>> {
 }
 
 fn parse_rule(rule: &Element) -> Result<LifecycleRule> {
-    if rule.child("Transition").or(rule.child("NoncurrentVersionTransition")).is_some() {
-        return Err(S3Error::with_message(ErrorCode::InvalidStorageClass, "There are no tiers to move objects to."));
-    }
     if ["Filter", "Prefix", "Expiration", "NoncurrentVersionExpiration"]
         .iter()
         .any(|name| rule.children(name).count() > 1)
@@ -75,7 +73,8 @@ fn parse_rule(rule: &Element) -> Result<LifecycleRule> {
     let minio = parse_expiration(rule)?;
     let noncurrent = rule.child("NoncurrentVersionExpiration").map(parse_noncurrent).transpose()?;
     let upload_days = rule.child("AbortIncompleteMultipartUpload").map(parse_upload_days).transpose()?;
-    if minio == MinioExpiration::default() && noncurrent.is_none() && upload_days.is_none() {
+    let transitions = transitions::parse(rule, true)?;
+    if minio == MinioExpiration::default() && noncurrent.is_none() && upload_days.is_none() && transitions.is_empty() {
         return Err(invalid("At least one action needs to be specified in a rule"));
     }
     let has_size = filter.larger_than_bytes.or(filter.smaller_than_bytes).is_some();
@@ -98,15 +97,7 @@ fn parse_rule(rule: &Element) -> Result<LifecycleRule> {
         _ => Some(Expiration::Minio(minio)),
     };
     let enabled = parse_status(rule).map_err(|_| invalid("The status must be Enabled or Disabled."))?;
-    Ok(LifecycleRule {
-        id: parse_id(rule, "ID")?,
-        enabled,
-        filter,
-        expiration,
-        noncurrent,
-        upload_days,
-        transitions: Vec::new(),
-    })
+    Ok(LifecycleRule { id: parse_id(rule, "ID")?, enabled, filter, expiration, noncurrent, upload_days, transitions })
 }
 
 fn parse_filter(rule: &Element) -> Result<LifecycleFilter> {
@@ -248,6 +239,7 @@ fn write_rule(xml: &mut XmlWriter, rule: &LifecycleRule) {
     if let Some(days) = rule.upload_days {
         xml.nest("AbortIncompleteMultipartUpload", |xml| xml.number("DaysAfterInitiation", days));
     }
+    transitions::write(xml, &rule.transitions);
 }
 
 pub(crate) fn write_filter(xml: &mut XmlWriter, filter: &LifecycleFilter) {
@@ -309,6 +301,7 @@ mod tests {
             "<Expiration><Date>2040-01-01T00:00:00Z</Date></Expiration>",
             "<Expiration><Days>3</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>",
             "<DelMarkerExpiration><Days>2</Days></DelMarkerExpiration>",
+            "<Transition><Days>0</Days><StorageClass>COLD</StorageClass></Transition>",
             "<NoncurrentVersionExpiration><NewerNoncurrentVersions>300</NewerNoncurrentVersions></NoncurrentVersionExpiration>",
             format!("<Filter>{TAG}</Filter><Prefix>a</Prefix>{DAYS}").as_str(),
         ] {

@@ -10,7 +10,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::xml::reader::{Element, malformed};
 
 /// The events that MinIO has and Amazon S3 does not.
-const EVENTS: [&str; 8] = [
+const EVENTS: [&str; 10] = [
     minio::PUT_TAGGING,
     minio::DELETE_TAGGING,
     minio::PUT_RETENTION,
@@ -19,15 +19,16 @@ const EVENTS: [&str; 8] = [
     minio::GET_LEGAL_HOLD,
     minio::GET_ATTRIBUTES,
     minio::NO_OP,
+    "s3:ObjectTransition:*",
+    "s3:ObjectTransition:Complete",
 ];
 
 /// The events that MinIO accepts and that no target gets from Onggi.
 const SILENT_EVENTS: &str = "s3:BucketCreated:* s3:BucketRemoved:* s3:ObjectRemoved:DeleteAllVersions \
     s3:LifecycleDelMarkerExpiration:Delete s3:Replication:* s3:Replication:OperationFailedReplication \
     s3:Replication:OperationCompletedReplication s3:Replication:OperationMissedThreshold \
-    s3:Replication:OperationReplicatedAfterThreshold s3:Replication:OperationNotTracked s3:ObjectRestore:* \
-    s3:ObjectRestore:Post s3:ObjectRestore:Completed s3:ObjectTransition:* s3:ObjectTransition:Failed \
-    s3:ObjectTransition:Complete s3:Scanner:ManyVersions s3:Scanner:LargeVersions s3:Scanner:BigPrefix";
+    s3:Replication:OperationReplicatedAfterThreshold s3:Replication:OperationNotTracked \
+    s3:ObjectTransition:Failed s3:Scanner:ManyVersions s3:Scanner:LargeVersions s3:Scanner:BigPrefix";
 
 /// Returns whether this is one of the names that only MinIO's dialect accepts.
 pub fn is_minio_event(name: &str) -> bool {

@@ -123,7 +123,7 @@ async fn store(services: &Services, request: &Request, entry: &Entry, body: Body
         condition: conditional::write_condition(&request.headers)?,
         event: EventKind::Put,
         encryption: encryption::from_headers(&request.headers, request.origin)?,
-        storage_class: headers::storage_class(&request.headers),
+        storage_class: headers::storage_class(&request.headers)?,
         ..PutOptions::default()
     };
     let actor = (&mut principal, restricted.as_ref());

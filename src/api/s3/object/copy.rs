@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName};
 use onggi_admission::ticket;
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::Versioning;
+use onggi_cluster::metadata::object::StorageClass;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{Checksum, ETag};
 use onggi_cluster::metadata::outcome::ObjectWritten;
@@ -148,13 +149,14 @@ async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
         || options.checksum.is_some()
         || options.encryption != Encryption::None
         || request.header("x-amz-storage-class").is_some_and(|class| !class.is_empty());
-    // In MinIO, the storage class is part of the metadata.
+    // In MinIO, `REDUCED_REDUNDANCY` is part of the metadata, but the name of a tier is not.
     let inherits_class =
         request.dialect.is_minio() && options.headers.is_none() && request.header("x-amz-storage-class").is_none();
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = find_source(services, request, &copy_source, options.tags.is_none()).await?;
         if inherits_class {
-            options.storage_class = source.storage_class;
+            let is_reduced = source.storage_class == StorageClass::ReducedRedundancy;
+            options.storage_class = is_reduced.then_some(source.storage_class);
         }
         let mut facts = copy_source.facts();
         if let Some(directive) = request.header("x-amz-metadata-directive") {
@@ -229,7 +231,7 @@ fn options(request: &Request) -> Result<CopyOptions> {
         lock: object_lock::from_headers(&request.headers)?,
         acl: None,
         encryption: encryption::from_headers(&request.headers, request.origin)?,
-        storage_class: headers::storage_class(&request.headers),
+        storage_class: headers::storage_class(&request.headers)?,
     })
 }
 

@@ -2,6 +2,7 @@
 
 use onggi_cluster::metadata::object::query::{After, ObjectPage};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
+use onggi_cluster::metadata::transition::RestoreStatus;
 use onggi_formats::http::etag;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
@@ -10,6 +11,7 @@ use crate::dialect;
 use crate::dialect::listing::Details;
 use crate::error::Result;
 use crate::listing::{self, Listing};
+use crate::object::restore;
 use crate::owner;
 use crate::reply::{self, Reply};
 use crate::request::Request;
@@ -23,6 +25,7 @@ pub struct ObjectEntry<'a> {
     pub bytes: u64,
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
     pub storage_class: StorageClass,
+    pub restore: Option<RestoreStatus>,
     pub owner: Option<&'a Owner>,
     /// Set in MinIO's dialect.
     pub details: Option<Details<'a>>,
@@ -86,6 +89,7 @@ impl ObjectListing<'_> {
                     owner.write(xml, "Owner");
                 }
                 xml.text("StorageClass", object.storage_class.as_str());
+                restore::write_status(xml, object.restore);
                 if let Some(details) = object.details {
                     details.write(xml);
                 }
@@ -125,13 +129,14 @@ fn document<'a>(
         encoding: listing.encoding,
         max_keys: listing.reported_limit,
         is_truncated: page.next.is_some(),
-        objects: entries(page, owner, request.dialect.is_minio().then(Details::default)),
+        objects: entries(request, page, owner),
         common_prefixes: &page.common_prefixes,
     })
 }
 
 /// Returns the objects of a page. Keys whose latest version is a delete marker are omitted.
-fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>, details: Option<Details<'a>>) -> Vec<ObjectEntry<'a>> {
+fn entries<'a>(request: &Request, page: &'a ObjectPage, owner: Option<&'a Owner>) -> Vec<ObjectEntry<'a>> {
+    let details = request.dialect.is_minio().then(Details::default);
     let objects = page.objects.iter().filter_map(|(key, version)| match &version.kind {
         VersionKind::Object(object) => Some((key, version, object)),
         VersionKind::DeleteMarker => None,
@@ -141,6 +146,7 @@ fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>, details: Option<D
             key,
             modified_ms: version.modified_ms,
             storage_class: version.options.storage_class,
+            restore: restore::listed_status(request, version),
             etag: &object.etag,
             bytes: object.bytes,
             checksum: object.checksum.as_ref().map(|checksum| (checksum.algorithm, checksum.kind)),
@@ -205,6 +211,7 @@ mod tests {
                 etag: &etag,
                 bytes: 434_234,
                 storage_class: StorageClass::Standard,
+                restore: None,
                 checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumType::FullObject)),
                 owner,
                 details: None,

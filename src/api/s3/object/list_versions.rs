@@ -3,6 +3,7 @@
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion, VersionPage};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
+use onggi_cluster::metadata::transition::RestoreStatus;
 use onggi_formats::http::etag;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
@@ -12,6 +13,7 @@ use crate::dialect;
 use crate::dialect::listing::Details;
 use crate::error::{Result, S3Error};
 use crate::listing::{Listing, MarkedPage};
+use crate::object::restore;
 use crate::owner;
 use crate::reply::{self, Reply};
 use crate::request::Request;
@@ -35,6 +37,7 @@ pub struct VersionObject<'a> {
     pub bytes: u64,
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
     pub storage_class: StorageClass,
+    pub restore: Option<RestoreStatus>,
 }
 
 fn to_xml(page: &MarkedPage<'_>, versions: &[VersionEntry<'_>]) -> String {
@@ -70,6 +73,7 @@ fn write_version(xml: &mut XmlWriter, page: &MarkedPage<'_>, version: &VersionEn
         page.owner.write(xml, "Owner");
         if let Some(object) = &version.object {
             xml.text("StorageClass", object.storage_class.as_str());
+            restore::write_status(xml, object.restore);
         }
         if let Some(details) = version.details {
             details.write(xml);
@@ -110,7 +114,7 @@ pub async fn list_object_versions(services: &Services, request: Request) -> Resu
         } else {
             request.dialect.is_minio().then(Details::default)
         };
-        entries.push(entry(version, details));
+        entries.push(entry(&request, version, details));
     }
     let (key_marker, version_marker) = markers(&request);
     let bucket = request.bucket()?;
@@ -138,7 +142,7 @@ fn parse_markers(key_marker: &str, version_marker: &str) -> Result<Option<(Strin
     }
 }
 
-fn entry<'a>(version: &'a ListedVersion, details: Option<Details<'a>>) -> VersionEntry<'a> {
+fn entry<'a>(request: &Request, version: &'a ListedVersion, details: Option<Details<'a>>) -> VersionEntry<'a> {
     let record = &version.record;
     let object = match &record.kind {
         VersionKind::DeleteMarker => None,
@@ -146,6 +150,7 @@ fn entry<'a>(version: &'a ListedVersion, details: Option<Details<'a>>) -> Versio
             etag: &object.etag,
             bytes: object.bytes,
             storage_class: record.options.storage_class,
+            restore: restore::listed_status(request, record),
             checksum: object.checksum.as_ref().map(|checksum| (checksum.algorithm, checksum.kind)),
         }),
     };
@@ -197,7 +202,11 @@ mod tests {
         };
         let entries = [
             entry("00ff", true, None),
-            entry("null", false, Some(VersionObject { etag: &etag, bytes: 3, storage_class, checksum: None })),
+            entry(
+                "null",
+                false,
+                Some(VersionObject { etag: &etag, bytes: 3, storage_class, restore: None, checksum: None }),
+            ),
         ];
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>

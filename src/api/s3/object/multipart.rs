@@ -198,7 +198,7 @@ pub async fn begin_upload(services: &Services, request: &mut Request) -> Result<
             .and_then(RestrictedCaller::user),
         acl: None,
         encryption: encryption::from_headers(&request.headers, request.origin)?,
-        storage_class: headers::storage_class(&request.headers),
+        storage_class: headers::storage_class(&request.headers)?,
         origin: origin::from_request(request)?,
     };
     let new = NewObject::for_upload(&options);

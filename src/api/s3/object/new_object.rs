@@ -73,8 +73,8 @@ impl<'a> NewObject<'a> {
         condition_keys::add_new_tags(&mut self.facts, self.tags);
         condition_keys::add_lock(&mut self.facts, self.lock);
         condition_keys::add_encryption(&mut self.facts, self.encryption, encryption::names_key(headers));
-        if headers.contains_key("x-amz-storage-class") {
-            self.facts.add("s3:x-amz-storage-class", headers::storage_class(headers).as_str());
+        if let Some(class) = headers::storage_class(headers)? {
+            self.facts.add("s3:x-amz-storage-class", class.as_str());
         }
         if let Some(redirect) = self.redirect {
             self.facts.add("s3:x-amz-website-redirect-location", redirect);

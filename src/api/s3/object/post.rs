@@ -99,7 +99,7 @@ pub async fn post_object(
         acl: None,
         event: EventKind::Post,
         encryption: encryption::from_headers(&headers, sender.origin)?,
-        storage_class: storage_class(&headers),
+        storage_class: storage_class(&headers)?,
         origin: origin::refuse(&headers)?,
         needs_md5: false,
     };

@@ -145,6 +145,7 @@ impl ObjectRead {
         }
         encryption::write(&self.found.encryption(), reply);
         headers::write_storage_class(self.found.storage_class, reply);
+        super::restore::write_header(self.found.restore, reply);
         headers::override_from_query(&request.query, reply)?;
         self.write_details(request, reply)?;
         if let (Some(_), Some(count)) = (self.part, self.found.part_count()) {

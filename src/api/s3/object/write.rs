@@ -58,7 +58,7 @@ pub async fn store_object(services: &Services, mut request: Request) -> Result<W
         acl: None,
         event: EventKind::Put,
         encryption: encryption::from_headers(&request.headers, request.origin)?,
-        storage_class: headers::storage_class(&request.headers),
+        storage_class: headers::storage_class(&request.headers)?,
         origin: origin::from_request(&request)?,
         needs_md5: compares_etag(&request.headers),
     };

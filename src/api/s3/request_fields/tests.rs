@@ -25,7 +25,7 @@ fn headers_that_request_unsupported_features() {
     assert_eq!(put("x-amz-server-side-encryption", "aws:kms:dsse"), "NotImplemented");
     assert_eq!(answer(Operation::RenameObject, "x-amz-acl", "public-read"), "NotImplemented");
     assert_eq!(answer(Operation::RenameObject, "x-amz-grant-read", "id=1"), "NotImplemented");
-    assert_eq!(put("x-amz-storage-class", "GLACIER"), "InvalidStorageClass");
+    assert_eq!(answer(Operation::RenameObject, "x-amz-storage-class", "GLACIER"), "InvalidStorageClass");
     assert_eq!(put("x-amz-object-lock-event-hold", "ON"), "NotImplemented");
     assert_eq!(put("x-amz-object-lock-of-next-year", "ON"), "NotImplemented");
     assert_eq!(put("x-minio-source-mtime", "2026-01-01T00:00:00Z"), "NotImplemented");

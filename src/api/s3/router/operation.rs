@@ -238,6 +238,8 @@ operations! {
         policy [PutObjectTagging] [PutObjectVersionTagging], document tagging::DOCUMENT;
     DeleteObjectTagging Delete Object Query("tagging")
         => object::tagging::delete_object_tagging, policy [DeleteObjectTagging] [DeleteObjectVersionTagging];
+    RestoreObject Post Object Query("restore")
+        => object::restore::restore_object, policy [RestoreObject], document object::restore::DOCUMENT;
     RenameObject Put Object Query("renameObject") => write::rename_object, policy [RenameObject PutObject DeleteObject];
     GetObjectRetention Get Object Query("retention") => object_lock::get_object_retention, policy [GetObjectRetention];
     PutObjectRetention Put Object Query("retention")
@@ -308,7 +310,6 @@ operations! {
     DeleteObjectAnnotation Delete Object Query("annotation"), NotImplemented;
     GetPart Get Object QueryWith("uploadId", "part"), NotImplemented;
     GetObjectTorrent Get Object Query("torrent"), NotImplemented;
-    RestoreObject Post Object Query("restore"), NotImplemented;
     SelectObjectContent Post Object Query("select"), NotImplemented;
     UpdateObjectEncryption Put Object Query("encryption"), NotImplemented;
     WriteGetObjectResponse Post Service OtherEndpoint, NotImplemented;

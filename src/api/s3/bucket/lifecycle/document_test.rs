@@ -71,6 +71,17 @@ fn filters_round_trip() {
 }
 
 #[test]
+fn transitions_round_trip() {
+    let steps = "<Expiration><Days>400</Days></Expiration>\
+        <Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>\
+        <Transition><Days>90</Days><StorageClass>COLD</StorageClass></Transition>\
+        <NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>2</NewerNoncurrentVersions>\
+        <StorageClass>COLD</StorageClass></NoncurrentVersionTransition>";
+    let dated = "<Transition><Date>2030-01-01T00:00:00.000Z</Date><StorageClass>GLACIER</StorageClass></Transition>";
+    assert_eq!([steps, dated].map(answer_to_action), ["ok", "ok"]);
+}
+
+#[test]
 fn invalid_documents_get_the_errors_of_amazon_s3() {
     let rule = "<Rule><ID>r</ID><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
     let old = "<Rule><Prefix/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
@@ -114,8 +125,12 @@ fn invalid_documents_get_the_errors_of_amazon_s3() {
         answer_to_filter(
             "<And><ObjectSizeGreaterThan>5</ObjectSizeGreaterThan><ObjectSizeLessThan>5</ObjectSizeLessThan></And>",
         ),
-        answer_to_action(transition),
-        answer_to_action(&format!("<Expiration><Days>0</Days></Expiration>{transition}")),
+        answer_to_action(&transition.repeat(2)),
+        answer_to_action(&format!("<Expiration><Days>30</Days></Expiration>{transition}")),
+        answer_to_action(&format!("<Expiration><Date>2030-01-01T00:00:00Z</Date></Expiration>{transition}")),
+        answer_to_action(&format!("{transition}{}", transition.replace("GLACIER", "STANDARD_IA"))),
+        answer_to_action(&transition.replace("GLACIER", "STANDARD")),
+        answer_to_action(&transition.replace("30", "-1")),
         answer_to_action("<Compression/>"),
     ];
     expect![[r#"
@@ -144,8 +159,12 @@ fn invalid_documents_get_the_errors_of_amazon_s3() {
         MalformedXML: The XML you provided was not well-formed or did not validate against our published schema
         InvalidRequest: 'ObjectSizeLessThan' should be between 1 and 1099511627776000.
         InvalidRequest: 'ObjectSizeLessThan' has to be a value greater than 'ObjectSizeGreaterThan'.
-        NotImplemented: <Transition> in <Rule> is not implemented.
-        NotImplemented: <Transition> in <Rule> is not implemented.
+        InvalidRequest: 'StorageClass' must be different for 'Transition' actions in same 'Rule'
+        InvalidArgument: The expiration in a rule must be later than its transitions.
+        InvalidRequest: Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule
+        InvalidArgument: The transition to GLACIER must be later than that to STANDARD_IA.
+        InvalidStorageClass: A rule cannot move objects into this class.
+        InvalidArgument: 'Days' in Transition action must be nonnegative
         NotImplemented: <Compression> in <Rule> is not implemented."#]]
     .assert_eq(&answers.join("\n"));
 }
