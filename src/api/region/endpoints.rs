@@ -1,13 +1,17 @@
-//! Restricts the addresses of regions and notification targets. They are set by operators or by other clusters, and
+//! Restricts the addresses of regions, remotes and notification targets. They are set by operators or by other clusters, and
 //! must not make the server call itself or services that trust its local network.
 //! Invariant: a name is resolved once per connection, and the checked address is the one that is connected to.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+use http::Uri;
 use ipnet::IpNet;
 use onggi_cluster::{Error, ErrorKind, Result};
+use onggi_outbound::client::AddressGuard;
 use onggi_regions::host_port_of;
+use onggi_services::BoxError;
 use tokio::net::lookup_host;
 
 /// Metadata services, from which cloud machines get their credentials. The most common address, 169.254.169.254, is
@@ -81,6 +85,17 @@ impl Endpoints {
             Err(error) if error.kind() == ErrorKind::Conflict => Err(error),
             _ => Ok(()),
         }
+    }
+}
+
+impl AddressGuard for Endpoints {
+    fn resolve<'a>(&'a self, uri: &'a Uri) -> BoxFuture<'a, Result<Vec<SocketAddr>, BoxError>> {
+        Box::pin(async move {
+            let host = uri.host().ok_or_else(|| Error::new(ErrorKind::Conflict, format!("`{uri}` has no host")))?;
+            let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+            let host_port = format!("{host}:{}", uri.port_u16().unwrap_or(default_port));
+            Ok(self.resolve_host_port(&host_port, &host_port).await?)
+        })
     }
 }
 

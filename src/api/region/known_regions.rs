@@ -7,13 +7,13 @@ use std::time::{Duration, SystemTime};
 
 use onggi_cluster::Result;
 use onggi_cluster::metadata::region::RegionRecord;
+use onggi_outbound::throttle::{Throttle, Throttles};
 use onggi_regions::RegionTls;
 use onggi_services::replication::regions::{RegionService, Regions};
 use rustls::ServerConfig;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::throttle::{Throttle, Throttles};
 use crate::to_region_error;
 
 const AGE_MAX: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl KnownRegions {
     /// Returns the throttle for data to a region. Each node gets an equal share of the region's limit.
     pub fn throttle(&self, region: &RegionRecord, latest: &Snapshot) -> Arc<Throttle> {
         let nodes = latest.regions.nodes.len().max(1) as u64;
-        self.throttles.for_region(region.name(), region.bytes_per_second.map(|total| (total / nodes).max(1)))
+        self.throttles.with_limit(region.name(), region.bytes_per_second.map(|total| (total / nodes).max(1)))
     }
 
     /// Discards the cache after a change on this node.

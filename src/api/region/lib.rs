@@ -10,7 +10,6 @@ mod known_regions;
 mod peering;
 mod route;
 mod server;
-mod throttle;
 mod wire;
 
 pub use client::RegionClient;

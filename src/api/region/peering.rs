@@ -10,11 +10,11 @@ use onggi_cluster::id::TokenId;
 use onggi_cluster::membership::RegionToken;
 use onggi_cluster::metadata::region::{NewRegion, RegionRecord};
 use onggi_cluster::{Error, ErrorKind, Result};
+use onggi_outbound::throttle::Throttle;
 use onggi_regions::{REGION_URLS_MAX, RegionTls, check_new_region, check_region_name, default_region_name};
 use onggi_types::format::Record;
 
 use crate::route::{Message, Route, RouteOptions};
-use crate::throttle::Throttle;
 use crate::{Endpoints, KnownRegions, to_region_error, wire};
 
 /// Runs both sides of the peering exchange. Cheap to clone.

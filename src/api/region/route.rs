@@ -15,6 +15,7 @@ use hyper::body::Frame;
 use onggi_cluster::id::ClusterId;
 use onggi_cluster::{ContentStream, Error, ErrorKind, Result};
 use onggi_outbound::client::{self, HttpClient};
+use onggi_outbound::throttle::Throttle;
 use onggi_regions::{RegionMethod, RegionTls};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,7 +23,6 @@ use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
 
 use crate::connector::Connector;
-use crate::throttle::Throttle;
 use crate::{Endpoints, wire};
 
 /// A call without any progress for this long fails. Longer than a commit takes.

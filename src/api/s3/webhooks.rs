@@ -3,7 +3,6 @@
 //! This module checks which addresses are allowed, and decides which responses count as delivered. The notification
 //! sender chooses the events and retries them.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -17,10 +16,9 @@ use http_body_util::Full;
 use onggi_cluster::metadata::notification::NotificationTargetRecord;
 use onggi_cluster::notification::{DeliveryError, Event, NotificationLink};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_outbound::client::{AddressGuard, ClientBuilder, Dialer, HttpClient};
+use onggi_outbound::client::{ClientBuilder, Dialer, HttpClient};
 use onggi_outbound::root_cause;
 use onggi_region_api::Endpoints;
-use onggi_services::BoxError;
 use onggi_services::buckets::notifications::NotificationService;
 use onggi_services::buckets::read_events::{ReadEvent, ReadEventTransport};
 use tokio::time::timeout;
@@ -152,24 +150,12 @@ impl ReadEventTransport for Webhooks {
 }
 
 fn guarded_client(endpoints: Endpoints) -> anyhow::Result<HttpClient<Full<Bytes>>> {
-    ClientBuilder::new(Dialer::Guarded(Arc::new(TargetGuard(endpoints))))
+    ClientBuilder::new(Dialer::Guarded(Arc::new(endpoints)))
         .allow_plain_http()
         .setup_timeout(RESPONSE_TIMEOUT)
         .idle_timeout(IDLE_MAX)
         .build()
         .context("cannot set up TLS for webhooks")
-}
-
-/// Allows only the addresses that a target may have.
-struct TargetGuard(Endpoints);
-
-impl AddressGuard for TargetGuard {
-    fn resolve<'a>(&'a self, uri: &'a Uri) -> BoxFuture<'a, Result<Vec<SocketAddr>, BoxError>> {
-        Box::pin(async move {
-            let host_port = host_port_of(uri)?;
-            Ok(self.0.resolve_host_port(&host_port, &host_port).await?)
-        })
-    }
 }
 
 fn parse(url: &str) -> Result<Uri> {

@@ -4,17 +4,10 @@
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use aws_credential_types::Credentials;
-use aws_sigv4::http_request::{
-    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings, UriPathNormalizationMode,
-    sign,
-};
-use aws_sigv4::sign::v4;
 use bytes::Bytes;
-use http::header::HOST;
 use http::{Method, Request, StatusCode, Uri};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
@@ -26,6 +19,7 @@ use onggi_config::{Config, Inputs};
 use onggi_formats::key_pair::KeyPair;
 use onggi_formats::reason::Message;
 use onggi_outbound::client::{ClientBuilder, Dialer, HttpClient, TcpOptions};
+use onggi_outbound::signing::{SignableBody, sign_request};
 use rustix::io::Errno;
 use rustls::CertificateError;
 use serde::Serialize;
@@ -278,34 +272,6 @@ impl AdminClient {
         sign_request(&mut request, &self.credentials, (SIGNING_SERVICE, "onggi"), SignableBody::Bytes(&body))?;
         Ok(request)
     }
-}
-
-/// Signs a request and all its headers with Signature Version 4, for a service and a region.
-pub fn sign_request<B>(
-    request: &mut Request<B>,
-    KeyPair { access_key, secret }: &KeyPair,
-    (service, region): (&str, &str),
-    body: SignableBody<'_>,
-) -> Result<()> {
-    let host = request.uri().authority().map_or("", |authority| authority.as_str()).parse()?;
-    request.headers_mut().insert(HOST, host);
-    let identity = Credentials::new(access_key, secret.expose(), None, None, "onggi").into();
-    let mut settings = SigningSettings::default();
-    // As in S3, the path is signed without normalization, and the hash of the body is sent as a header.
-    settings.percent_encoding_mode = PercentEncodingMode::Single;
-    settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-    settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-    let parameters = v4::SigningParams::builder().identity(&identity).region(region).name(service);
-    let parameters = parameters.time(SystemTime::now()).settings(settings).build()?.into();
-    let mut headers = Vec::new();
-    for (name, value) in request.headers() {
-        let text = std::str::from_utf8(value.as_bytes()).with_context(|| format!("the header {name} is not UTF-8"))?;
-        headers.push((name.as_str(), text));
-    }
-    let signable =
-        SignableRequest::new(request.method().as_str(), request.uri().to_string(), headers.into_iter(), body)?;
-    sign(signable, &parameters)?.into_parts().0.apply_to_request_http1x(request);
-    Ok(())
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {

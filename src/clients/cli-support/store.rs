@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use aws_sigv4::http_request::SignableBody;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -18,8 +17,9 @@ use onggi_formats::key_pair::KeyPair;
 use onggi_formats::percent::segment;
 use onggi_outbound::client::{ClientBuilder, Dialer, HttpClient, TcpOptions};
 use onggi_outbound::quoted;
+use onggi_outbound::signing::{SignableBody, sign_request};
 
-use crate::https::{AnyBody, Broken, Refused, error_chain_text, sign_request};
+use crate::https::{AnyBody, Broken, Refused, error_chain_text};
 
 /// The base time limit of a request. A transfer gets additional time, enough for the rate `BYTES_PER_SECOND_MIN`.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);

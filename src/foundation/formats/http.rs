@@ -1,5 +1,6 @@
 //! Formats of HTTP that S3 and the drive share.
 
+pub mod encoded_word;
 pub mod etag;
 pub mod origin;
 pub mod range;

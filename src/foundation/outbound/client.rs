@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
-use crate::client_tls;
+use crate::{client_tls, client_tls_from_pem};
 
 type BoxError = Box<dyn StdError + Send + Sync>;
 
@@ -57,6 +57,7 @@ pub trait AddressGuard: Send + Sync {
 pub struct ClientBuilder<'a> {
     dialer: Dialer,
     authority: Option<&'a Path>,
+    authority_pem: Option<&'a str>,
     allows_plain_http: bool,
     setup_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
@@ -64,12 +65,24 @@ pub struct ClientBuilder<'a> {
 
 impl<'a> ClientBuilder<'a> {
     pub fn new(dialer: Dialer) -> Self {
-        Self { dialer, authority: None, allows_plain_http: false, setup_timeout: None, idle_timeout: None }
+        Self {
+            dialer,
+            authority: None,
+            authority_pem: None,
+            allows_plain_http: false,
+            setup_timeout: None,
+            idle_timeout: None,
+        }
     }
 
     /// Also trusts the certificate authorities in this PEM file, if one is given.
     pub fn trust(self, authority: Option<&'a Path>) -> Self {
         Self { authority, ..self }
+    }
+
+    /// Like `trust`, with the text of the file. It takes the place of a file.
+    pub fn trust_pem(self, authority_pem: Option<&'a str>) -> Self {
+        Self { authority_pem, ..self }
     }
 
     /// Also calls `http` URLs.
@@ -90,7 +103,11 @@ impl<'a> ClientBuilder<'a> {
 
     /// Builds the client. Fails if the file of certificate authorities cannot be read.
     pub fn build<B: Body<Data: Send> + Send>(self) -> anyhow::Result<HttpClient<B>> {
-        let tls = HttpsConnectorBuilder::new().with_tls_config(client_tls(self.authority)?);
+        let config = match self.authority_pem {
+            Some(pem) => client_tls_from_pem(Some(pem))?,
+            None => client_tls(self.authority)?,
+        };
+        let tls = HttpsConnectorBuilder::new().with_tls_config(config);
         let schemes = if self.allows_plain_http { tls.https_or_http() } else { tls.https_only() };
         let https = schemes.enable_http1().wrap_connector(self.dialer);
         Ok(with_connector(Connector { https, setup_timeout: self.setup_timeout }, self.idle_timeout))
@@ -164,7 +181,10 @@ async fn dial_unrestricted(options: TcpOptions, uri: Uri) -> Result<TokioIo<TcpS
 
 async fn dial_guarded(guard: Arc<dyn AddressGuard>, uri: Uri) -> Result<TokioIo<TcpStream>, BoxError> {
     let addresses = guard.resolve(&uri).await?;
-    Ok(TokioIo::new(TcpStream::connect(&addresses[..]).await?))
+    let stream = TcpStream::connect(&addresses[..]).await?;
+    // Otherwise, the end of a request waits for a round trip.
+    stream.set_nodelay(true)?;
+    Ok(TokioIo::new(stream))
 }
 
 #[cfg(test)]

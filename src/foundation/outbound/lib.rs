@@ -2,6 +2,8 @@
 //! the JSON services that an operator has named in the configuration, such as Vault, with limits on time and size.
 
 pub mod client;
+pub mod signing;
+pub mod throttle;
 
 use std::error::Error as StdError;
 use std::iter::successors;
@@ -36,15 +38,25 @@ const QUOTED_CHARS_MAX: usize = 200;
 /// Returns a TLS configuration that trusts the certificate authorities of the system and, if given, those in the PEM
 /// file `authority`.
 pub fn client_tls(authority: Option<&Path>) -> anyhow::Result<ClientConfig> {
+    let Some(authority) = authority else { return client_tls_from_pem(None) };
+    let pem = text::read_pem_file(authority).with_context(|| format!("cannot read {}", authority.display()))?;
+    client_tls_from_pem(Some(&pem)).with_context(|| format!("{} is not a valid PEM file", authority.display()))
+}
+
+/// Returns whether a text in PEM has a certificate that can be trusted.
+pub fn has_certificate(pem: &str) -> bool {
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    certificates.is_ok_and(|certificates| RootCertStore::empty().add_parsable_certificates(certificates).0 > 0)
+}
+
+/// Like `client_tls`, with the text of the file.
+fn client_tls_from_pem(authority: Option<&str>) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     // Unreadable certificates of the system are skipped. If one of them is needed, the handshake fails.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if let Some(authority) = authority {
-        let pem = text::read_pem_file(authority).with_context(|| format!("cannot read {}", authority.display()))?;
-        let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-        roots.add_parsable_certificates(
-            certificates.with_context(|| format!("{} is not a valid PEM file", authority.display()))?,
-        );
+    if let Some(pem) = authority {
+        let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>()?;
+        roots.add_parsable_certificates(certificates);
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

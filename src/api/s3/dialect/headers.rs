@@ -13,13 +13,14 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
+use onggi_formats::http::encoded_word;
 use onggi_formats::http::timestamp::{http_date, parse_date, parse_http_date, unix_seconds};
 
 use crate::auth::post_form::PostForm;
 use crate::checksum::request::is_checksum_header;
 use crate::dialect::snowball;
 use crate::error::{ErrorCode, Result};
-use crate::headers::{DEFAULT_CONTENT_TYPE, is_aws_chunked, redirect_location, user_metadata, without_aws_chunked};
+use crate::headers::{DEFAULT_CONTENT_TYPE, is_aws_chunked, redirect_location, without_aws_chunked};
 use crate::router::Operation;
 use crate::{reply, request_fields};
 
@@ -227,7 +228,7 @@ fn header_value(text: &str) -> Option<HeaderValue> {
     let on_one_line = |byte: &u8| if matches!(*byte, b'\r' | b'\n') { b' ' } else { *byte };
     let line: Vec<u8> = to_bytes(text).iter().map(on_one_line).collect();
     let value = HeaderValue::from_bytes(line.trim_ascii());
-    value.or_else(|_| HeaderValue::from_str(&user_metadata::encode(text))).ok()
+    value.or_else(|_| HeaderValue::from_str(&encoded_word::encode(text))).ok()
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Throttle: limits the rate at which this node sends data to a region, including the data that the region reads from
-//! drives here.
+//! Throttle: limits the rate at which this process exchanges data with a region or a remote.
 //! The `governor` crate does not fit, because it cannot reserve a time for data that has to wait.
 
 use std::collections::HashMap;
@@ -8,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
-use onggi_cluster::Result;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -20,7 +18,7 @@ const STEPS_A_SECOND: u64 = 4;
 const STEP_BYTES_MIN: u64 = 1024;
 const STEP_BYTES_MAX: u64 = 256 * 1024;
 
-/// Shared by all data that is sent to one region.
+/// Shared by all data that is sent to one destination.
 pub struct Throttle {
     state: Mutex<State>,
 }
@@ -30,15 +28,15 @@ struct State {
     bytes_per_second: Option<u64>,
 }
 
-/// The throttles of all regions. Cheap to clone.
+/// The throttles of all destinations, by name. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Throttles(Arc<Mutex<HashMap<String, Arc<Throttle>>>>);
 
 impl Throttles {
-    /// Returns the throttle of a region and sets its current limit.
-    pub fn for_region(&self, region: &str, bytes_per_second: Option<u64>) -> Arc<Throttle> {
+    /// Returns the throttle of a destination and sets its current limit.
+    pub fn with_limit(&self, name: &str, bytes_per_second: Option<u64>) -> Arc<Throttle> {
         let mut throttles = self.0.lock();
-        let throttle = throttles.entry(region.to_owned()).or_insert_with(|| Arc::new(Throttle::new(None)));
+        let throttle = throttles.entry(name.to_owned()).or_insert_with(|| Arc::new(Throttle::new(None)));
         throttle.state.lock().bytes_per_second = bytes_per_second;
         throttle.clone()
     }
@@ -51,11 +49,11 @@ impl Throttle {
 
     /// Delays each piece until the limit allows it. `on_scheduled` is called in advance with the time at which a piece
     /// will be sent.
-    pub fn pace(
+    pub fn pace<E: Send>(
         self: Arc<Self>,
-        pieces: impl Stream<Item = Result<Bytes>> + Send,
+        pieces: impl Stream<Item = Result<Bytes, E>> + Send,
         on_scheduled: impl Fn(Instant) + Send,
-    ) -> impl Stream<Item = Result<Bytes>> + Send {
+    ) -> impl Stream<Item = Result<Bytes, E>> + Send {
         let throttle = self.clone();
         let steps = pieces.flat_map(move |piece| stream::iter(throttle.steps(piece)));
         steps.then(move |step| {
@@ -68,7 +66,7 @@ impl Throttle {
         })
     }
 
-    fn steps(&self, piece: Result<Bytes>) -> Vec<Result<Bytes>> {
+    fn steps<E>(&self, piece: Result<Bytes, E>) -> Vec<Result<Bytes, E>> {
         let Ok(piece) = piece else { return vec![piece] };
         let wanted = self.state.lock().bytes_per_second.map_or(STEP_BYTES_MAX, |limit| limit / STEPS_A_SECOND);
         let step_bytes = wanted.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX) as usize;
@@ -124,8 +122,9 @@ mod tests {
                 *longest = since.max(*longest);
             };
             let piece = Bytes::from(vec![7; 1 << 20]);
-            let paced =
-                throttles.for_region("there", Some(1 << 20)).pace(stream::iter([Ok(piece.clone())]), on_scheduled);
+            let paced = throttles
+                .with_limit("there", Some(1 << 20))
+                .pace(stream::iter([Ok::<_, ()>(piece.clone())]), on_scheduled);
             assert_eq!(paced.try_collect::<Vec<_>>().await.unwrap().concat(), piece);
         });
         futures::future::join_all(calls).await;
@@ -133,8 +132,11 @@ mod tests {
         assert!(*longest.lock() < Duration::from_secs(9), "{longest:?}");
         // Another region is not limited, nor is this one after its limit was removed.
         let begun = Instant::now();
-        for free in [throttles.for_region("elsewhere", None), throttles.for_region("there", None)] {
-            free.pace(stream::iter([Ok(Bytes::from(vec![7; 1 << 20]))]), |_| ()).try_collect::<Vec<_>>().await.unwrap();
+        for free in [throttles.with_limit("elsewhere", None), throttles.with_limit("there", None)] {
+            free.pace(stream::iter([Ok::<_, ()>(Bytes::from(vec![7; 1 << 20]))]), |_| ())
+                .try_collect::<Vec<_>>()
+                .await
+                .unwrap();
         }
         assert!(begun.elapsed() < Duration::from_millis(10));
     }
