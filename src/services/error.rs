@@ -17,6 +17,7 @@ use super::drive::name::NameRule;
 use crate::access::policy::PolicyFault;
 use crate::drive::name::TextTooLong;
 use crate::objects::encryption::CustomerKeyFault;
+use crate::remotes::RemoteFault;
 use crate::replication::DestinationFault;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -104,6 +105,8 @@ pub enum Error {
     Policy(#[from] PolicyFault),
     #[error("destination of a replication rule: {0}")]
     Destination(#[from] DestinationFault),
+    #[error(transparent)]
+    InvalidRemote(#[from] RemoteFault),
     /// Too much has changed since the cursor was issued, or it belongs to another tree.
     #[error("the cursor is not valid any more: list the folder again")]
     CursorReset,
@@ -217,6 +220,7 @@ impl Error {
             | Self::CustomerKey(_)
             | Self::Policy(_)
             | Self::Destination(_)
+            | Self::InvalidRemote(_)
             | Self::Body(_) => ErrorKind::Invalid,
             Self::CursorReset
             | Self::BucketBlocksHandover(_)
@@ -353,6 +357,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::StaleNamedKey
         | Refusal::RemoteInUse { .. }
         | Refusal::StaleRemote
+        | Refusal::RestoreOverRemotes
         | Refusal::RemotePlaceFixed
         | Refusal::TooManyRemotes { .. }
         | Refusal::NamedKeyEnabled

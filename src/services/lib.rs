@@ -17,6 +17,7 @@ pub mod mail;
 pub mod objects;
 pub mod presign;
 pub mod rate_limits;
+pub mod remotes;
 pub mod replication;
 pub mod request_scope;
 
@@ -74,6 +75,7 @@ use onggi_cluster::metadata::object::opaque::ETagMode;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::{DataClient, MetadataClient};
 use rate_limits::RateLimitService;
+use remotes::RemoteService;
 use replication::ReplicationService;
 use replication::outbox::OutboxService;
 use replication::regions::RegionService;
@@ -110,6 +112,7 @@ pub struct Services {
     pub cluster: ClusterService,
     pub rate_limits: RateLimitService,
     pub regions: RegionService,
+    pub remotes: RemoteService,
     pub drive: DriveService,
     pub shares: ShareService,
     pub encryption: EncryptionService,
@@ -152,6 +155,7 @@ impl Services {
         let key_ranges = KeyRangeService::new(metadata.clone());
         let client = metadata.clone();
         let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
+        let remotes = RemoteService::new(metadata.clone(), client.remotes(), master_key);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
         let read_events = ReadEventService::new(metadata.clone(), live_events.clone());
@@ -206,6 +210,7 @@ impl Services {
             identity,
             ldap,
             rate_limits: RateLimitService::new(metadata.clone()),
+            remotes,
             regions: RegionService::new(metadata.clone(), membership.clone()),
             cluster: ClusterService::new(metadata, membership),
         }

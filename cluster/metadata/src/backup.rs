@@ -350,6 +350,10 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
         (RestoreCluster::BeginRestore { .. }, Some(true)) => {}
         (RestoreCluster::BeginRestore { .. }, None) => {
             free_numbers(draft)?;
+            // They could have the names of restored remotes, and would stay writable.
+            if has_any(draft.view(), &SystemSpace.remotes())? {
+                return Err(Refusal::RestoreOverRemotes.into());
+            }
             // A backup that has the record replaces it. One without it is older than level 4, and must gain no rights.
             if dialect::stored_dialect(draft.view())?.is_minio() {
                 draft.put(SystemSpace.dialect(), &DialectRecord { dialect: Dialect::UPGRADED });

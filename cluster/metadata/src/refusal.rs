@@ -167,6 +167,7 @@ refusals! {
     114 => StaleRemote ("the remote was changed in the meantime; try again"),
     115 => RemotePlaceFixed ("the bucket and the prefix of a remote cannot change: add another remote"),
     116 => TooManyRemotes { max: u64 } ("there cannot be more than {max} remotes"),
+    117 => RestoreOverRemotes ("this cluster has remotes: remove them, or restore into a new cluster"),
     215 => NoSuchMailLink ("the link has expired, or was used or replaced"),
     216 => TooManyMails { wait_ms: u64 } ("too many mails were asked for; try again in {wait_ms} ms"),
     120 => VersionLocked ("the version is protected by a retention period or legal hold"),

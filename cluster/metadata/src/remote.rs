@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, UserId};
 use crate::key::SystemSpace;
-use crate::limits::{REMOTE_NAME_BYTES, REMOTES};
+use crate::limits::{LOCATION_BYTES, REMOTE_NAME_BYTES, REMOTES};
 use crate::outcome::{Outcome, Refusal};
 use crate::view::{KeyRange, MetadataView, record};
 
@@ -122,6 +122,12 @@ pub enum RemoteChange {
 pub fn is_remote_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     (1..=REMOTE_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+/// Returns whether requests can be signed for this region.
+pub fn is_region(region: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=LOCATION_BYTES).contains(&region.len()) && region.bytes().all(is_allowed)
 }
 
 /// Returns the name to which the secret key of the remote with this name is bound (`secret_box`).

@@ -10,6 +10,7 @@ mod document;
 mod document_test;
 mod fields;
 mod mirror;
+mod remote;
 mod team;
 
 use std::collections::BTreeMap;

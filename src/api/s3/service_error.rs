@@ -117,6 +117,7 @@ impl From<Error> for S3Error {
             | Error::BucketBlocksHandover(_)
             | Error::KeyInUseByLockedVersion(_)
             | Error::InvalidHandoverTarget
+            | Error::InvalidRemote(_)
             | Error::InexactUserName(_)
             | Error::Busy(_)
             | Error::SearchIndexBusy

@@ -18,6 +18,7 @@ pub mod minio_rights;
 mod mirror;
 mod rate_limit;
 mod region;
+mod remote;
 pub mod second_factor;
 mod setup;
 pub mod space;
@@ -50,6 +51,7 @@ pub use region::{
     CompareOutbox, ComparedOutbox, DeadLetter, DriveProblem, ObjectVersion, Outbox, Outboxes, RegionDrive,
     RegionDrives, Resync, SendAgain, SentAgain,
 };
+pub use remote::{AddRemote, Remote, RemoteList, UpdateRemote};
 pub use setup::{AppliedSetup, ApplySetup};
 pub use status::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safety, Scrub, Status, Sweep};
 pub use status::{describe_losses, describe_survival};

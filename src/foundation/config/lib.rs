@@ -15,6 +15,7 @@ pub mod oidc;
 pub mod private_file;
 pub mod reference;
 pub mod regions;
+pub mod remotes;
 pub mod s3;
 pub mod section;
 pub mod setting;
@@ -39,6 +40,7 @@ use crate::observability::{AuditConfig, ObservabilityConfig, TracesConfig};
 use crate::office::OfficeConfig;
 use crate::oidc::OidcConfig;
 use crate::regions::RegionsConfig;
+use crate::remotes::RemotesConfig;
 use crate::s3::S3Config;
 use crate::section::{Key, Section};
 use crate::source::{Assignment, DEFAULT_FILE, Source};
@@ -59,6 +61,7 @@ pub struct Config {
     pub drive: DriveConfig,
     pub office: OfficeConfig,
     pub regions: RegionsConfig,
+    pub remotes: RemotesConfig,
     pub mail: MailConfig,
     pub notifications: NotificationsConfig,
     pub oidc: OidcConfig,
@@ -171,6 +174,7 @@ impl Config {
             self.drive.settings(),
             self.office.settings(),
             self.regions.settings(),
+            self.remotes.settings(),
             self.mail.settings(),
             self.notifications.settings(),
             self.oidc.settings(),
@@ -202,6 +206,7 @@ impl Config {
             ClusterConfig::NAME => self.cluster.set(key, text),
             DriveConfig::NAME => self.drive.set(key, text),
             RegionsConfig::NAME => self.regions.set(key, text),
+            RemotesConfig::NAME => self.remotes.set(key, text),
             MailConfig::NAME => self.mail.set(key, text),
             NotificationsConfig::NAME => self.notifications.set(key, text),
             OfficeConfig::NAME => self.office.set(key, text),

@@ -63,6 +63,7 @@ fn sections() -> [(&'static str, &'static str); 18] {
         name_and_about::<super::DriveConfig>(),
         name_and_about::<super::OfficeConfig>(),
         name_and_about::<super::RegionsConfig>(),
+        name_and_about::<super::RemotesConfig>(),
         name_and_about::<super::MailConfig>(),
         name_and_about::<super::NotificationsConfig>(),
         name_and_about::<super::OidcConfig>(),

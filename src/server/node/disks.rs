@@ -9,4 +9,5 @@ pub(crate) mod local_node;
 pub(crate) mod master_key;
 pub(crate) mod peers;
 pub(crate) mod registration;
+pub mod remotes;
 pub(crate) mod roster;

@@ -40,6 +40,7 @@ use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthor
 use onggi_gateway::web::MonitoringPages;
 use onggi_observability::logging;
 use onggi_observability::metrics::Metrics;
+use onggi_s3_remote::Traffic;
 use onggi_services::Secret;
 use onggi_tasks::jobs::Jobs;
 use onggi_types::error::DiskFault;
@@ -52,6 +53,7 @@ use crate::disks::devices;
 use crate::disks::host::{Host, HostParts};
 use crate::disks::local_node::StartingNode;
 use crate::disks::peers::PeerPort;
+use crate::disks::remotes::RemoteMetrics;
 use crate::disks::roster::{Roster, idle};
 use crate::recovery::damage_log::DamageLog;
 use crate::recovery::database;
@@ -224,11 +226,13 @@ impl Node {
             damage,
             extension,
         ));
+        let remote_traffic = Traffic::default();
         let metrics = Arc::new(Metrics::new(vec![
             Box::new(EngineMetrics::new(roster.clone())),
             Box::new(ReplicationMetrics::new(roster.clone())),
             Box::new(ProcessMetrics { system: system.clone(), certificates: certificates.clone() }),
             Box::new(JobMetrics),
+            Box::new(RemoteMetrics(remote_traffic.clone())),
             Box::new(ShareMetrics { shares: shares.clone(), memory_limit_bytes: plan.limit_bytes }),
         ]));
         let handshake = Handshake::new(certificates.server_config()?);
@@ -268,6 +272,7 @@ impl Node {
             drive,
             system,
             metrics,
+            remote_traffic,
             roster,
             authority,
             master_keys,

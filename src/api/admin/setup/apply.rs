@@ -93,6 +93,10 @@ impl Run<'_> {
     /// Applies all entries. Buckets come late, because their policies may name the other entries.
     async fn apply_all(&mut self) -> Result<()> {
         let document = self.document;
+        // Remotes come first, because a dry run does not test them.
+        for remote in &document.remotes {
+            Box::pin(remote.apply(self)).await.with_context(|| remote.location.clone())?;
+        }
         for user in &document.users {
             Box::pin(self.user(user)).await.with_context(|| user.location.clone())?;
         }
@@ -133,6 +137,10 @@ impl Run<'_> {
             Some(admin) => admin.credential_check.clone(),
             None => CredentialCheck::none(),
         }
+    }
+
+    pub fn is_at_startup(&self) -> bool {
+        self.admin.is_none()
     }
 
     pub fn declares_user(&self, name: &str) -> bool {

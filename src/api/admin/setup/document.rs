@@ -19,6 +19,7 @@ use onggi_services::{KeyPair, Secret};
 use crate::setup::bucket::Bucket;
 use crate::setup::fields::{self, Entry, Lookup, Value};
 use crate::setup::mirror::Mirror;
+use crate::setup::remote::Remote;
 use crate::setup::team::Team;
 
 /// The owner of every entry that names no owner.
@@ -33,6 +34,7 @@ pub struct Document {
     pub(super) iam_users: Vec<IamUser>,
     pub(super) keys: Vec<Key>,
     pub(super) webhooks: Vec<Webhook>,
+    pub(super) remotes: Vec<Remote>,
     pub(super) buckets: Vec<Bucket>,
     pub(super) mirrors: Vec<Mirror>,
 }
@@ -78,7 +80,7 @@ pub struct Webhook {
 impl Document {
     pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
         let root = fields::parse(text, lookup)?;
-        root.check_keys("users teams iam_users keys webhooks buckets mirrors")?;
+        root.check_keys("users teams iam_users keys webhooks remotes buckets mirrors")?;
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
@@ -96,6 +98,9 @@ impl Document {
         }
         for entry in named(&root, "webhooks")? {
             document.webhooks.push(webhook(entry)?);
+        }
+        for entry in named(&root, "remotes")? {
+            document.remotes.push(Remote::parse(entry)?);
         }
         for entry in named(&root, "buckets")? {
             document.buckets.push(Bucket::parse(entry)?);

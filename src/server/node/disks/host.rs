@@ -27,6 +27,7 @@ use onggi_config::Config;
 use onggi_drive::router::DriveOptions;
 use onggi_gateway::tls::AuthorityFiles;
 use onggi_observability::metrics::Metrics;
+use onggi_s3_remote::Traffic;
 use onggi_storage_engine::EngineOptions;
 use onggi_tasks::{Task, spawn, spawn_blocking};
 use onggi_types::error::DiskFault;
@@ -81,6 +82,7 @@ pub struct HostParts {
     pub drive: DriveOptions,
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
+    pub remote_traffic: Traffic,
     pub roster: Roster,
     /// The local certificate authority, or `None` if the operator has configured a certificate.
     pub authority: Option<AuthorityFiles>,

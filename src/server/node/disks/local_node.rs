@@ -46,6 +46,7 @@ use crate::disks::host::HostParts;
 use crate::disks::master_key::MasterKeyFollower;
 use crate::disks::peers::{self, OpenPeers};
 use crate::disks::registration::{Registration, Renewal};
+use crate::disks::remotes;
 use crate::disks::roster::idle::with_disk_fault;
 use crate::recovery::copies;
 use crate::startup::identity::{EstablishedIdentity, PeerFiles};
@@ -240,6 +241,7 @@ impl LocalNode {
         if let Some(source) = parts.system.extension().and_then(|extension| extension.external_source()) {
             options.external_source.set(source);
         }
+        remotes::connect(parts, master_key);
         parts.this_host.note_kind(identity.disk, kind);
         let poison = engine.disk().poison().clone();
         let member = match Cluster::open_member(options, engine, network, membership).await {

@@ -103,6 +103,10 @@ impl HostSystem {
         self.extension.as_deref()
     }
 
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
     pub fn dialect(&self) -> Arc<DialectState> {
         self.dialect.clone()
     }

@@ -1,0 +1,239 @@
+//! The S3 request behind each call of `RemoteStore`.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use onggi_cluster::metadata::object::Pairs;
+use onggi_cluster::remote::{
+    ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteErrorKind, RemoteFuture, RemoteHead,
+    RemoteObject, RemotePart, RemoteResult, RemoteStore, RemoteUpload, RemoteWritten,
+};
+
+use crate::client::{Call, Client};
+use crate::failure::MINIO_CODE;
+use crate::{documents, headers};
+
+/// Some stores are silent while they join the parts of a large object.
+const COMPLETION_STALL: Duration = Duration::from_secs(10 * 60);
+const PAGE_ENTRIES_MAX: u16 = 1000;
+const UPLOAD_PAGES_MAX: usize = 10;
+
+impl Client {
+    fn read_call(&self, method: Method, key: &str, options: &ReadOptions) -> RemoteResult<Call> {
+        let mut call = self.object(method, key)?.query_if("versionId", options.version.as_deref());
+        if let Some(etag) = &options.if_match {
+            call = call.header("if-match", headers::quoted_etag(etag));
+        }
+        match (options.part, &options.range) {
+            (Some(part), _) => Ok(call.query("partNumber", &part.to_string())),
+            (None, Some(range)) if range.is_empty() => Err(headers::invalid_range()),
+            // Stores parse positions as signed numbers.
+            (None, Some(range)) if i64::try_from(range.end).is_err() => {
+                Ok(call.header("range", format!("bytes={}-", range.start)))
+            }
+            (None, Some(range)) => Ok(call.header("range", format!("bytes={}-{}", range.start, range.end - 1))),
+            (None, None) => Ok(call),
+        }
+    }
+
+    async fn head_object(&self, key: &str, options: &ReadOptions) -> RemoteResult<RemoteHead> {
+        let options = ReadOptions { range: None, ..options.clone() };
+        let response = self.exchange(self.read_call(Method::HEAD, key, &options)?).await?;
+        let status = response.status();
+        if status.is_success() {
+            let (head, _) = response.into_parts();
+            let (object, range) = headers::parse_object(&head, &options)?;
+            return Ok(RemoteHead { bytes: range.end - range.start, ..object });
+        }
+        let is_ambiguous = matches!(status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
+        if !is_ambiguous || response.headers().contains_key(MINIO_CODE) {
+            return Err(self.error_from(response, true).await);
+        }
+        // Only the body of an error tells a missing object from a missing bucket, or from the 404 of a proxy. If the
+        // object has appeared in the meantime, dropping its body closes the connection.
+        let object = self.get_object(key, &options).await?;
+        Ok(RemoteHead { bytes: object.range.end - object.range.start, ..object.head })
+    }
+
+    async fn get_object(&self, key: &str, options: &ReadOptions) -> RemoteResult<RemoteObject> {
+        let (head, body) = self.send(self.read_call(Method::GET, key, options)?).await?.into_parts();
+        let (head, range) = headers::parse_object(&head, options)?;
+        let body = self.download(body, range.end - range.start);
+        Ok(RemoteObject { head, range, body })
+    }
+
+    async fn send_upload(&self, call: Call, body: RemoteBody) -> RemoteResult<RemoteWritten> {
+        let response = self.send(call.upload(body)).await?;
+        Ok(RemoteWritten { etag: headers::etag(response.headers())?, version: headers::version(response.headers()) })
+    }
+
+    async fn all_parts(&self, key: &str, upload: &str) -> RemoteResult<Vec<RemotePart>> {
+        let mut parts: Vec<RemotePart> = Vec::new();
+        loop {
+            let after = parts.last().map(|part| part.number);
+            let call = self.object(Method::GET, key)?.query("uploadId", upload);
+            let call = call.query_if("part-number-marker", after.map(|number| number.to_string()).as_deref());
+            let document = self.document(call, "ListPartsResult").await?.into_body();
+            for entry in document.children("Part") {
+                parts.push(documents::part(entry)?);
+            }
+            parts.sort_by_key(|part| part.number);
+            parts.dedup_by_key(|part| part.number);
+            if !documents::is_truncated(&document) {
+                return Ok(parts);
+            }
+            if parts.last().map(|part| part.number) == after {
+                return Err(headers::lacks("next part"));
+            }
+        }
+    }
+
+    async fn open_uploads(&self, prefix: &str) -> RemoteResult<Vec<RemoteUpload>> {
+        let mut uploads: Vec<RemoteUpload> = Vec::new();
+        for _ in 0..UPLOAD_PAGES_MAX {
+            let mut call = self.bucket(Method::GET).query("uploads", "").query("encoding-type", "url");
+            call = call.query("prefix", &self.full_key(prefix));
+            if let Some(last) = uploads.last() {
+                call = call.query("key-marker", &self.full_key(&last.key)).query("upload-id-marker", &last.id);
+            }
+            let document = self.document(call, "ListMultipartUploadsResult").await?.into_body();
+            for entry in document.children("Upload") {
+                uploads.push(documents::upload(&document, entry, &self.settings.prefix)?);
+            }
+            if !documents::is_truncated(&document) {
+                break;
+            }
+        }
+        Ok(uploads)
+    }
+}
+
+/// Treats an error of the kind `gone` as success.
+fn unless_gone(result: RemoteResult<()>, gone: RemoteErrorKind) -> RemoteResult<()> {
+    match result {
+        Err(error) if error.kind == gone => Ok(()),
+        result => result,
+    }
+}
+
+impl RemoteStore for Client {
+    fn head<'a>(&'a self, key: &'a str, options: &'a ReadOptions) -> RemoteFuture<'a, RemoteHead> {
+        Box::pin(self.head_object(key, options))
+    }
+
+    fn get<'a>(&'a self, key: &'a str, options: &'a ReadOptions) -> RemoteFuture<'a, RemoteObject> {
+        Box::pin(self.get_object(key, options))
+    }
+
+    fn put<'a>(&'a self, key: &'a str, options: &'a PutOptions, body: RemoteBody) -> RemoteFuture<'a, RemoteWritten> {
+        Box::pin(async move {
+            let call = self.object(Method::PUT, key)?.headers(headers::for_object(options));
+            self.send_upload(call.headers(headers::for_conditions(options)), body).await
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> RemoteFuture<'a, ()> {
+        Box::pin(async move {
+            let call = self.object(Method::DELETE, key)?.query_if("versionId", version);
+            unless_gone(self.confirm(call).await, RemoteErrorKind::NotFound)
+        })
+    }
+
+    fn tags<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> RemoteFuture<'a, Pairs> {
+        Box::pin(async move {
+            let call = self.object(Method::GET, key)?.query("tagging", "").query_if("versionId", version);
+            documents::tags(self.document(call, "Tagging").await?.body())
+        })
+    }
+
+    fn set_tags<'a>(&'a self, key: &'a str, version: Option<&'a str>, tags: &'a Pairs) -> RemoteFuture<'a, ()> {
+        Box::pin(async move {
+            let call = self.object(Method::PUT, key)?.query("tagging", "").query_if("versionId", version);
+            self.confirm(call.document(documents::tagging(tags))).await
+        })
+    }
+
+    fn list<'a>(&'a self, options: &'a ListOptions) -> RemoteFuture<'a, ObjectPage> {
+        Box::pin(async move {
+            let limit = options.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX);
+            let start_after = options.start_after.as_deref().filter(|key| !key.is_empty() && options.token.is_none());
+            let call = self
+                .bucket(Method::GET)
+                .query("list-type", "2")
+                .query("encoding-type", "url")
+                .query("max-keys", &limit.to_string())
+                .query("prefix", &self.full_key(&options.prefix))
+                .query_if("delimiter", options.delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()))
+                .query_if("start-after", start_after.map(|key| self.full_key(key)).as_deref())
+                .query_if("continuation-token", options.token.as_deref());
+            let response = self.document(call, "ListBucketResult").await?;
+            documents::object_page(response.body(), &self.settings.prefix, options)
+        })
+    }
+
+    fn is_versioned(&self) -> RemoteFuture<'_, bool> {
+        Box::pin(async move {
+            match self.document(self.bucket(Method::GET).query("versioning", ""), "VersioningConfiguration").await {
+                Ok(response) => Ok(response.body().text("Status") == Some("Enabled")),
+                Err(error) if error.kind == RemoteErrorKind::Unsupported => Ok(false),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    fn create_upload<'a>(&'a self, key: &'a str, options: &'a PutOptions) -> RemoteFuture<'a, String> {
+        Box::pin(async move {
+            let call = self.object(Method::POST, key)?.query("uploads", "").headers(headers::for_object(options));
+            let response = self.document(call, "InitiateMultipartUploadResult").await?;
+            Ok(documents::field(response.body(), "UploadId")?.to_owned())
+        })
+    }
+
+    fn put_part<'a>(
+        &'a self,
+        key: &'a str,
+        upload: &'a str,
+        number: u16,
+        body: RemoteBody,
+    ) -> RemoteFuture<'a, RemotePart> {
+        Box::pin(async move {
+            let call =
+                self.object(Method::PUT, key)?.query("partNumber", &number.to_string()).query("uploadId", upload);
+            let bytes = body.bytes;
+            Ok(RemotePart { number, bytes, etag: self.send_upload(call, body).await?.etag })
+        })
+    }
+
+    fn list_parts<'a>(&'a self, key: &'a str, upload: &'a str) -> RemoteFuture<'a, Vec<RemotePart>> {
+        Box::pin(self.all_parts(key, upload))
+    }
+
+    fn list_uploads<'a>(&'a self, prefix: &'a str) -> RemoteFuture<'a, Vec<RemoteUpload>> {
+        Box::pin(self.open_uploads(prefix))
+    }
+
+    fn complete_upload<'a>(
+        &'a self,
+        key: &'a str,
+        upload: &'a str,
+        parts: &'a [RemotePart],
+    ) -> RemoteFuture<'a, RemoteWritten> {
+        Box::pin(async move {
+            let call = self.object(Method::POST, key)?.query("uploadId", upload).document(documents::completion(parts));
+            let response = self.document(call.stall(COMPLETION_STALL), "CompleteMultipartUploadResult").await?;
+            let etag = headers::bare_etag(documents::field(response.body(), "ETag")?);
+            Ok(RemoteWritten { etag, version: headers::version(response.headers()) })
+        })
+    }
+
+    fn abort_upload<'a>(&'a self, key: &'a str, upload: &'a str) -> RemoteFuture<'a, ()> {
+        Box::pin(async move {
+            let call = self.object(Method::DELETE, key)?.query("uploadId", upload);
+            unless_gone(self.confirm(call).await, RemoteErrorKind::NoSuchUpload)
+        })
+    }
+
+    fn demanded_region(&self) -> Option<String> {
+        self.demanded_region.lock().clone()
+    }
+}
