@@ -30,6 +30,7 @@ pub mod server;
 mod space;
 mod status;
 mod team;
+mod tier;
 mod token;
 mod trace;
 mod user;

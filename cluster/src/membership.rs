@@ -67,10 +67,6 @@ impl Membership {
         Self { inner: Arc::new(MembershipParts { cluster, master_keys, secret_box, metadata, environment }) }
     }
 
-    pub fn cluster_id(&self) -> ClusterId {
-        self.inner.cluster
-    }
-
     /// Opens the cluster's certificate authority. Every member can do this, because all have the master key.
     async fn authority(&self) -> Result<Authority> {
         let record = self.inner.metadata.read(Route::System, membership::query::authority).await?;

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, minio_rights, node,
-    notification_target, plan, region, remote, scrub, space, status, team, token, trace, user,
+    notification_target, plan, region, remote, scrub, space, status, team, tier, token, trace, user,
 };
 use onggi_cli_support::connection::ConnectionArguments;
 use onggi_cli_support::https::{AdminClient, working_data_dir};
@@ -83,6 +83,9 @@ enum Noun {
     /// Manage remotes: buckets of other S3 stores that serve as mirrors, sources and tiers
     #[command(subcommand)]
     Remote(remote::RemoteCommand),
+    /// Manage tiers: where the objects of each storage class lie
+    #[command(subcommand)]
+    Tier(tier::TierCommand),
     /// Manage the webhooks that receive bucket notifications
     #[command(subcommand)]
     NotificationTarget(notification_target::NotificationTargetCommand),
@@ -138,6 +141,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Token(command) => token::run(&client, command, json).await,
         Noun::Region(command) => region::run(&client, command, json).await,
         Noun::Remote(command) => remote::run(&client, command, json).await,
+        Noun::Tier(command) => tier::run(&client, command, json).await,
         Noun::NotificationTarget(command) => notification_target::run(&client, command, json).await,
         Noun::Mail(command) => mail::run(&client, &connection.endpoint, command, json).await,
         Noun::Status => status::run(&client, json).await,

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::cli::scrub;
+use crate::cli::{scrub, tier};
 use onggi_admin::message::{LocalDisk, Status, describe_survival};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::{output, progress};
@@ -55,6 +55,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
         println!("{name:<8}  {value}");
     }
+    status.tiers.iter().for_each(|info| println!("tier      {}", tier::describe(info)));
     status.warnings.iter().for_each(|warning| println!("warning   {warning}"));
     // Only these alarms are printed here, because the lines above and below already show the others.
     let is_not_shown_elsewhere = |name: &str| {

@@ -20,6 +20,7 @@ pub mod rate_limits;
 pub mod remotes;
 pub mod replication;
 pub mod request_scope;
+pub mod tiers;
 
 mod fresh;
 mod messages;
@@ -73,12 +74,14 @@ use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::object::opaque::ETagMode;
 use onggi_cluster::metadata::secret_box::SecretBox;
+use onggi_cluster::tiers::Tiers;
 use onggi_cluster::{DataClient, MetadataClient};
 use rate_limits::RateLimitService;
 use remotes::RemoteService;
 use replication::ReplicationService;
 use replication::outbox::OutboxService;
 use replication::regions::RegionService;
+use tiers::TierService;
 
 /// All services of a node. It is cheap to clone.
 #[derive(Clone)]
@@ -87,6 +90,7 @@ pub struct Services {
     pub backups: Backups,
     pub external: ExternalService,
     pub losses: Losses,
+    pub tiers: TierService,
     pub mail: MailService,
     pub master_keys: MasterKeys,
     pub objects: ObjectService,
@@ -152,6 +156,7 @@ impl Services {
         let keys = KeyRing::new(metadata.clone(), Arc::new(SecretBox::new(master_key)), options.key_service);
         let backups = Backups::new(metadata.clone(), data.clone());
         let losses = Losses::new(metadata.clone(), data.clone());
+        let tiers = Tiers::new(metadata.clone(), data.clone());
         let key_ranges = KeyRangeService::new(metadata.clone());
         let client = metadata.clone();
         let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
@@ -178,6 +183,7 @@ impl Services {
             backups,
             external: objects.external.clone(),
             losses,
+            tiers: TierService::new(metadata.clone(), tiers, membership.cluster_id()),
             master_keys: master_key.clone(),
             shares: ShareService::new(
                 drive.clone(),

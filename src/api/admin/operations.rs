@@ -27,6 +27,7 @@ mod second_factor;
 mod spaces;
 mod storage;
 mod teams;
+pub(crate) mod tiers;
 mod users;
 pub(crate) mod wire;
 
@@ -70,6 +71,7 @@ pub fn subjects() -> Vec<Subject> {
         outboxes::subject(),
         remotes::subject(),
         mirrors::subject(),
+        tiers::subject(),
         backup::subject(),
     ]
 }

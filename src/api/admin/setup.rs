@@ -12,6 +12,7 @@ mod fields;
 mod mirror;
 mod remote;
 mod team;
+mod tier;
 
 use std::collections::BTreeMap;
 use std::io::Read;

@@ -210,6 +210,10 @@ impl AdminClient {
         decode(&self.send(Method::POST, path, serde_json::to_vec(body)?).await?)
     }
 
+    pub async fn put<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T> {
+        decode(&self.send(Method::PUT, path, serde_json::to_vec(body)?).await?)
+    }
+
     pub async fn patch<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T> {
         decode(&self.send(Method::PATCH, path, serde_json::to_vec(body)?).await?)
     }

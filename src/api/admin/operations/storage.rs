@@ -7,7 +7,7 @@ use onggi_web_middleware::routes;
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{ConfirmedClock, Scrub, Status};
-use crate::operations::Subject;
+use crate::operations::{Subject, tiers};
 
 pub fn subject() -> Subject {
     Subject {
@@ -23,7 +23,11 @@ pub async fn status(State(api): State<AdminApi>) -> Json<Status> {
     if let Some(load_reporter) = api.system.load_reporter() {
         load_reporter.refresh_saving().await;
     }
-    Json(api.system.status())
+    let tiers: Vec<_> = api.services.tiers.status().await.into_iter().map(tiers::info).collect();
+    let mut status = api.system.status();
+    status.warnings.extend(tiers.iter().filter_map(tiers::warning));
+    status.tiers = tiers;
+    Json(status)
 }
 
 /// Confirm that the machine's clock is right

@@ -112,6 +112,9 @@ impl Run<'_> {
         for webhook in &document.webhooks {
             Box::pin(self.webhook(webhook)).await.with_context(|| webhook.location.clone())?;
         }
+        for tier in &document.tiers {
+            Box::pin(tier.apply(self)).await.with_context(|| tier.location.clone())?;
+        }
         for bucket in &document.buckets {
             Box::pin(bucket.apply(self)).await.with_context(|| bucket.location.clone())?;
         }
@@ -141,6 +144,15 @@ impl Run<'_> {
 
     pub fn is_at_startup(&self) -> bool {
         self.admin.is_none()
+    }
+
+    pub fn is_at_startup(&self) -> bool {
+        self.admin.is_none()
+    }
+
+    /// Returns whether this is a dry run, and the document declares the remote.
+    pub fn will_add_remote(&self, name: &str) -> bool {
+        self.is_dry && self.document.remotes.iter().any(|remote| remote.name == name)
     }
 
     pub fn declares_user(&self, name: &str) -> bool {

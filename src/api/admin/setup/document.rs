@@ -21,6 +21,7 @@ use crate::setup::fields::{self, Entry, Lookup, Value};
 use crate::setup::mirror::Mirror;
 use crate::setup::remote::Remote;
 use crate::setup::team::Team;
+use crate::setup::tier::Tier;
 
 /// The owner of every entry that names no owner.
 pub const ROOT: &str = "root";
@@ -35,6 +36,7 @@ pub struct Document {
     pub(super) keys: Vec<Key>,
     pub(super) webhooks: Vec<Webhook>,
     pub(super) remotes: Vec<Remote>,
+    pub(super) tiers: Vec<Tier>,
     pub(super) buckets: Vec<Bucket>,
     pub(super) mirrors: Vec<Mirror>,
 }
@@ -80,7 +82,7 @@ pub struct Webhook {
 impl Document {
     pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
         let root = fields::parse(text, lookup)?;
-        root.check_keys("users teams iam_users keys webhooks remotes buckets mirrors")?;
+        root.check_keys("users teams iam_users keys webhooks remotes tiers buckets mirrors")?;
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
@@ -101,6 +103,9 @@ impl Document {
         }
         for entry in named(&root, "remotes")? {
             document.remotes.push(Remote::parse(entry)?);
+        }
+        for entry in named(&root, "tiers")? {
+            document.tiers.push(Tier::parse(entry)?);
         }
         for entry in named(&root, "buckets")? {
             document.buckets.push(Bucket::parse(entry)?);

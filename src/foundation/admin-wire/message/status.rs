@@ -4,6 +4,7 @@ use onggi_formats::text::counted;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::message::TierInfo;
 use crate::message::hosts::Alarm;
 
 /// The state of one machine.
@@ -71,6 +72,10 @@ pub struct Status {
     #[serde(default)]
     #[schema(required)]
     pub alarms: Vec<Alarm>,
+    /// The tiers of the whole cluster. Their figures may be some seconds old.
+    #[serde(default)]
+    #[schema(required)]
+    pub tiers: Vec<TierInfo>,
 }
 
 /// How many failures the cluster would survive at this moment, with nothing lost and everything still working.

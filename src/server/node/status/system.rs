@@ -348,6 +348,7 @@ impl System for HostSystem {
             safety: safety(cluster_safety, continues_alone),
             drives: disks,
             alarms: Vec::new(),
+            tiers: Vec::new(),
         };
         let inputs = alarms::AlarmInputs {
             clock: self.clock(),
