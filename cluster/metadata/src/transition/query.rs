@@ -107,7 +107,7 @@ pub fn survey(view: &dyn MetadataView, space: BucketSpace) -> Result<SurveyRecor
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueRow {
-    due: u64,
+    pub due: u64,
     pub key: String,
     pub version: VersionId,
     pub route: MoveRecord,

@@ -15,7 +15,7 @@ use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::jobs::lifecycle::LifecycleJob;
-use crate::jobs::{dropped_buckets, key_ranges, range_leftovers, reconciliation, trees};
+use crate::jobs::{dropped_buckets, key_ranges, range_leftovers, reconciliation, transitions, trees};
 use crate::membership::{KindReport, LevelReport};
 use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
@@ -136,6 +136,7 @@ impl StartingCluster {
         jobs.spawn_resumable("dropped buckets", metadata.clone(), dropped_buckets::run);
         spawn_range_jobs(jobs, &options, parts);
         jobs.spawn_resumable("lifecycle", lifecycle.clone(), LifecycleJob::run);
+        jobs.spawn_resumable("transitions", (metadata.clone(), data.client().clone()), transitions::run);
         let retention = options.trees;
         jobs.spawn("drive retention", metadata.clone(), move |metadata, stop| trees::run(metadata, retention, stop));
         if membership.is_some() {
