@@ -174,6 +174,7 @@ impl ObjectService {
         let expiry = expiry_after_write(rules, key.as_str(), &options.tags);
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, owner, encryption == Encryption::Cluster, own_key).await?;
+        let writer = writer.in_class(storage_class);
         // MinIO reports a checksum only if the client has sent one.
         let keeps_checksum = body.claims.checksum != ChecksumClaim::None
             || !self.metadata.dialect().is_minio()

@@ -9,6 +9,7 @@ pub mod regions;
 use std::collections::HashSet;
 
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::object::StorageClass;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::region;
@@ -89,6 +90,10 @@ impl ReplicationService {
         }
         for remote in destinations.into_iter().filter_map(Destination::remote).collect::<Vec<_>>() {
             Box::pin(self.check_remote(&principal.credential_check, name, remote, is_admin)).await?;
+        }
+        // An older release would ignore the class.
+        if rules.rules.iter().any(|rule| rule.storage_class.as_ref().is_some_and(|class| class != "STANDARD")) {
+            self.metadata.require_level(StorageClass::NAMED_LEVEL).await?;
         }
         // The mark comes first, so that the rules are never ignored.
         let mark = SystemChange::MarkReplicated { user: principal.user, bucket: source.bucket.id };

@@ -13,6 +13,7 @@ use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::{Checksum, ETag};
 use onggi_metadata::region::{MirrorDigest, MirroredSettings};
 use onggi_metadata::replication::{Replica, ReplicaTags};
+use onggi_metadata::storage_class::StorageClass;
 use onggi_metadata::upload::PartReference;
 
 use crate::comparison::NamedVersion;
@@ -53,6 +54,9 @@ pub enum SentVersion {
     /// Like `Whole`, for a version whose ETag is not the MD5 of its bytes. It is sent only to format level 4 or higher.
     #[tag(3)]
     Opaque { replica: Replica, payload: Bytes, md5: [u8; 16] },
+    /// The storage class of a version that has arrived. It is sent only to format level 4 or higher.
+    #[tag(4)]
+    Class { key: String, version: VersionId, class: StorageClass },
 }
 
 /// One entry for each version, in order: why it was refused, or `None` if it exists there.

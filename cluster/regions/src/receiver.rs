@@ -258,7 +258,7 @@ impl VersionReceiver {
     async fn put_version(&self, target_bucket: &ReplicaTargetBucket, version: SentVersion) -> Result<Option<String>> {
         let key = match &version {
             SentVersion::Whole { replica, .. } | SentVersion::Opaque { replica, .. } => &replica.key,
-            SentVersion::Tags { key, .. } | SentVersion::Alias { key, .. } => key,
+            SentVersion::Tags { key, .. } | SentVersion::Alias { key, .. } | SentVersion::Class { key, .. } => key,
         };
         let target_bucket = &self.range_of(target_bucket, key).await?;
         let (replica, payload, sent_md5) = match version {
@@ -267,6 +267,14 @@ impl VersionReceiver {
             SentVersion::Tags { key, version, tags } => {
                 let set = SetReplicaTags { bucket: target_bucket.bucket, key, version, tags };
                 return self.commit_change(target_bucket, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
+            }
+            SentVersion::Class { key, version, class } => {
+                let set = OwnerChange::SetReplicaClass { bucket: target_bucket.bucket, key, version, class };
+                // Before that level, replicas have no class.
+                if self.metadata.has_reached_level(set.needed_level()).await {
+                    self.commit_change(target_bucket, set).await?;
+                }
+                return Ok(None);
             }
             SentVersion::Alias { key, version, alias } => {
                 let set = OwnerChange::SetReplicaAlias { bucket: target_bucket.bucket, key, version, alias };

@@ -13,6 +13,7 @@
 
 mod bucket_list;
 mod bucket_state;
+mod classes;
 mod delivery;
 mod marker;
 pub(crate) mod offsite;

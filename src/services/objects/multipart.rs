@@ -210,6 +210,7 @@ impl MultipartService {
         let own_key = self.encryption.key_for_stored(sealed_key.as_ref(), customer_key).await?;
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, open.owner, open.upload.is_encrypted, own_key).await?;
+        let writer = writer.in_class(open.upload.options.storage_class);
         let etag_mode = self.objects.etag_mode(&open.bucket, open.upload.options.origin);
         let mut received = body::receive(body, writer, upload_algorithm, etag_mode).await?;
         let encryption =

@@ -90,6 +90,13 @@ impl Delivery<'_> {
     pub async fn deliver(&self, sources: Vec<(u64, Source)>) -> DeliveryResults {
         let aliases: HashMap<u64, SentVersion> =
             sources.iter().filter_map(|(clock, source)| Some((*clock, alias_of(source)?))).collect();
+        let classes = match self.classes_to_send(&sources).await {
+            Ok(classes) => classes,
+            Err(error) => {
+                let refusal = sources.first().map(|(clock, _)| (*clock, DeliveryResult::Refused(error.to_string())));
+                return refusal.into_iter().collect();
+            }
+        };
         let is_local = self.destination.region.is_empty();
         let (found, sources) = if is_local { (Vec::new(), sources) } else { self.find(sources).await };
         let (held, sources) = if is_local { (Vec::new(), sources) } else { self.hold_back_opaque(sources).await };
@@ -102,21 +109,27 @@ impl Delivery<'_> {
         let found = found.into_iter().map(|clock| (clock, DeliveryResult::Delivered));
         let mut results: DeliveryResults = outcomes.into_iter().flatten().chain(found).chain(held).collect();
         for batch in results.chunks_mut(BATCH_VERSIONS_MAX) {
-            self.send_aliases(batch, &aliases).await;
+            self.send_details(batch, &aliases, "imported id").await;
+            self.send_details(batch, &classes, "storage class").await;
         }
         results
     }
 
-    /// Sends the aliases of delivered versions. An imported version counts as delivered only when its copy has its
-    /// alias, too.
-    async fn send_aliases(&self, results: &mut [(u64, DeliveryResult)], aliases: &HashMap<u64, SentVersion>) {
+    /// Sends the aliases or the classes of delivered versions. A version counts as delivered only when its copy has
+    /// them, too.
+    async fn send_details(
+        &self,
+        results: &mut [(u64, DeliveryResult)],
+        details: &HashMap<u64, SentVersion>,
+        what: &str,
+    ) {
         let mut waiting = Vec::new();
         let mut versions = Vec::new();
         for (clock, result) in results {
-            if let Some(alias) = aliases.get(&*clock)
+            if let Some(detail) = details.get(&*clock)
                 && *result == DeliveryResult::Delivered
             {
-                versions.push(alias.clone());
+                versions.push(detail.clone());
                 waiting.push(result);
             }
         }
@@ -130,7 +143,7 @@ impl Delivery<'_> {
         };
         for (result, failure) in waiting.into_iter().zip(failures) {
             if let Some(reason) = failure {
-                *result = DeliveryResult::Failed(format!("it has arrived, but not its imported id: {reason}"));
+                *result = DeliveryResult::Failed(format!("it has arrived, but not its {what}: {reason}"));
             }
         }
     }

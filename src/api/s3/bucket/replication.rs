@@ -9,6 +9,7 @@
 use std::collections::HashSet;
 
 use http::StatusCode;
+use onggi_cluster::metadata::object::StorageClass;
 use onggi_cluster::metadata::remote::is_remote_name;
 use onggi_cluster::metadata::replication::{Destination, ReplicationRule, RuleFilter};
 use onggi_formats::http::xml_writer::XmlWriter;
@@ -123,14 +124,16 @@ fn parse_rule(rule: &Element) -> Result<ReplicationRule> {
     };
     check_schema_version(rule, filter.is_first_form)?;
     let destination = rule.require("Destination")?;
+    let bucket = parse_bucket_arn(destination.require("Bucket")?.text.trim())?;
+    let is_mirror = bucket.remote().is_some();
     Ok(ReplicationRule {
         id: parse_id(rule, "ID")?,
         priority: rule.text("Priority").map_or(Ok(0), parse_priority)?,
         enabled: parse_status(rule)?,
         filter,
-        destination: parse_bucket_arn(destination.require("Bucket")?.text.trim())?,
+        destination: bucket,
         account: destination.text("Account").map(parse_account).transpose()?,
-        storage_class: parse_storage_class(destination)?,
+        storage_class: parse_storage_class(destination, is_mirror)?,
         owner_translated: parse_owner_translation(destination)?,
         delete_markers,
         existing_objects: parse_status_of(rule, "ExistingObjectReplication")?,
@@ -207,11 +210,14 @@ fn parse_account(account: &str) -> Result<String> {
     }
 }
 
-fn parse_storage_class(destination: &Element) -> Result<Option<String>> {
+fn parse_storage_class(destination: &Element, is_mirror: bool) -> Result<Option<String>> {
     match destination.text("StorageClass") {
         None => Ok(None),
-        Some("STANDARD") => Ok(Some("STANDARD".to_owned())),
-        Some(other) => Err(S3Error::not_implemented(&format!("<StorageClass> {other} of replication"))),
+        Some(name) if StorageClass::parse(name).is_none() => Err(ErrorCode::InvalidStorageClass.into()),
+        Some(name) if name != "STANDARD" && is_mirror => {
+            Err(S3Error::not_implemented(&format!("<StorageClass> {name} of a mirror")))
+        }
+        Some(name) => Ok(Some(name.to_owned())),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::Versioning;
 use crate::bucket::draft::BucketDraft;
 use crate::id::OwnerKey;
-use crate::object::{Pairs, VersionKind};
+use crate::object::{Pairs, StorageClass, VersionKind};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::apply::rows;
 use crate::replication::{
@@ -179,6 +179,13 @@ impl ReplicationRecord {
         wanted.sort_unstable();
         wanted.dedup();
         wanted
+    }
+
+    /// Returns the storage class that the deciding rule names for the copies of an object.
+    pub fn class_for(&self, destination: &Destination, key: &str, tags: &Pairs) -> Option<StorageClass> {
+        let matching =
+            self.rules.iter().filter(|rule| rule.destination == *destination && rule.matches(key, Some(tags)));
+        StorageClass::parse(matching.min_by_key(|rule| Reverse(rule.priority))?.storage_class.as_deref()?)
     }
 
     /// Returns the destinations for which `sends` is true of the matching rule with the greatest priority. Mirrors are

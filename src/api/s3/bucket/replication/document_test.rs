@@ -108,7 +108,7 @@ fn unsupported_elements_are_refused_by_name() {
         NotImplemented: <EncryptionConfiguration> in <Destination> is not implemented.
         NotImplemented: <ReplicationTime> in <Destination> is not implemented.
         NotImplemented: <Metrics> in <Destination> is not implemented.
-        NotImplemented: <StorageClass> GLACIER of replication is not implemented.
+        InvalidStorageClass: The storage class you specified is not valid.
         NotImplemented: <SseKmsEncryptedObjects> in <SourceSelectionCriteria> is not implemented.
         NotImplemented: <DeleteReplication> in <Rule> is not implemented."#]]
     .assert_eq(
@@ -116,7 +116,7 @@ fn unsupported_elements_are_refused_by_name() {
             in_destination("<EncryptionConfiguration><ReplicaKmsKeyID>k</ReplicaKmsKeyID></EncryptionConfiguration>"),
             in_destination("<ReplicationTime><Status>Enabled</Status></ReplicationTime>"),
             in_destination("<Metrics><Status>Enabled</Status></Metrics>"),
-            in_destination("<StorageClass>GLACIER</StorageClass>"),
+            in_destination("<StorageClass>glacier</StorageClass>"),
             answer_to_rule(
                 "<Prefix/><SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Enabled</Status></SseKmsEncryptedObjects>\
                  </SourceSelectionCriteria>",
