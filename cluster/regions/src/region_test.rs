@@ -2,6 +2,7 @@
 
 mod divided;
 mod imported;
+mod offsite;
 mod opaque_etags;
 mod rollback;
 mod turns;
