@@ -18,6 +18,7 @@ mod majority;
 mod membership;
 mod memory;
 mod metrics;
+mod mirrors;
 mod notifications;
 mod output;
 mod place;

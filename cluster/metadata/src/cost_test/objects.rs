@@ -317,6 +317,10 @@ fn replication(bed: &mut Bed) {
     let change =
         MarkChange::ProposeMark { destination: rules.destinations[0].destination.clone(), delivered: Vec::new() };
     bed.flat(OwnerChange::ChangeMarks { bucket, change });
+    // It searches a bounded number of dead letters, which is more than the large group has.
+    let results = vec![replication::mirror::MirrorResult::KeyChecked { due: 1, is_current: false }];
+    let settle = replication::mirror::SettleMirror { bucket, destination, results, refusal: None };
+    bed.linear(OwnerChange::SettleMirror(settle));
     bed.flat(set_notifications());
     let clocks = vec![notification::query::events(&bed.disk, owner(), TARGET, 1).unwrap()[0].0];
     bed.flat(OwnerChange::SettleEvents(SettleEvents { target: TARGET.to_owned(), clocks, problem: String::new() }));

@@ -213,6 +213,7 @@ fn buckets(bed: &mut Bed) {
         bed.measure(FLAT, Change::Owner { owner: user.key_of(spread), change });
     }
     bed.flat(SystemChange::MarkReplicated { user, bucket });
+    bed.flat(SystemChange::AssignMirror { remote: crate::remote::RemoteId(1), mirror: None });
     bed.flat(SystemChange::UnmarkReplicated { user, bucket });
     bed.flat(SystemChange::MarkLifecycle { user, bucket, has_changed: false });
     bed.flat(SystemChange::UnmarkLifecycle { user, bucket });

@@ -4,8 +4,6 @@
 
 use std::ops::ControlFlow;
 
-use onggi_types::format::Record as _;
-
 use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, UserId, VersionId};

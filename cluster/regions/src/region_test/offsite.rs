@@ -216,7 +216,8 @@ async fn converges(bucket: BucketId, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_remote_ends_with_the_latest_state_whatever_is_lost_late_or_repeated() {
-    futures::future::join_all([(PLAIN, 1), (PLAIN, 2), (BUCKET, 3), (BUCKET, 4)].map(|(b, seed)| converges(b, seed))).await;
+    futures::future::join_all([(PLAIN, 1), (PLAIN, 2), (BUCKET, 3), (BUCKET, 4)].map(|(b, seed)| converges(b, seed)))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
