@@ -187,3 +187,36 @@ impl Remotes {
         self.clients.connect(remote)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::command::Change;
+    use crate::metadata::remote::RemoteChange;
+    use crate::metadata::system_change::SystemChange;
+    use crate::remote::memory::{MemoryRemote, add_remote};
+    use crate::testing::{TestEngine, start};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_client_follows_its_remote_to_read_only_and_to_its_removal() {
+        let engine = TestEngine::new();
+        let cluster = start(&engine).await;
+        let metadata = cluster.metadata();
+        let remotes = metadata.remotes();
+        let bucket = MemoryRemote::new(1);
+        let remote = add_remote(&metadata, "far", &bucket).await;
+        let commit = async |change| metadata.commit(Change::System(SystemChange::ChangeRemote(change))).await.unwrap();
+        let store = remotes.open(remote).await.unwrap();
+        store.put("key", &PutOptions::default(), RemoteBody::from_bytes("kept".into())).await.unwrap();
+
+        let RemoteRecord { revision, settings, .. } = remotes.record(remote).await.unwrap();
+        commit(RemoteChange::UpdateRemote { remote, revision, settings, is_read_only: true }).await;
+        let store = remotes.open(remote).await.unwrap();
+        assert_eq!(store.delete("key", None).await.unwrap_err().kind, RemoteErrorKind::ReadOnly);
+        assert_eq!(store.head("key", &ReadOptions::default()).await.unwrap().bytes, 4);
+
+        commit(RemoteChange::RemoveRemote { remote }).await;
+        assert_eq!(remotes.open(remote).await.err().map(|error| error.kind), Some(RemoteErrorKind::Removed));
+        cluster.stop().await;
+    }
+}

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use onggi_cluster::id::{EntryId, GrantId, LinkId, NodeId, UserId};
+use onggi_cluster::id::{BucketId, EntryId, GrantId, LinkId, NodeId, UserId};
 use onggi_cluster::metadata::account::factor::FactorChange;
 use onggi_cluster::metadata::account::iam::{IamChange, IamKind};
 use onggi_cluster::metadata::account::person::PersonChange;
@@ -13,9 +13,11 @@ use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::mail::{MailChange, MailKind};
 use onggi_cluster::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::remote::{RemoteChange, RemoteUse, remote_by_name};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::transfer::{TransferChange, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::Totals;
+use onggi_cluster::remote::memory::MemoryRemote;
 
 use crate::drives::entry_name;
 use crate::store::{Store, eventually};
@@ -70,6 +72,7 @@ pub async fn fill(home: &Store, other: &Store, webhook: SocketAddr) -> Owners {
     fill_sign_ins(home, ann, ben).await;
     fill_departures(home, ben, market).await;
     fill_mail(home, ben).await;
+    fill_remotes(home, ben).await;
     fill_transfers(home, ann, ben).await;
     home.commit_system(SystemChange::SetTolerance { failures: 1 }).await;
     home.commit_system(SystemChange::SetDialect { dialect: Dialect::Onggi, expected: Dialect::Onggi }).await;
@@ -195,4 +198,12 @@ async fn fill_transfers(home: &Store, from: UserId, to: UserId) {
     home.commit_system(SystemChange::Transfer(TransferChange::Create(offer))).await;
     let links = vec![LinkId([4; 16])];
     home.commit_system(SystemChange::Transfer(TransferChange::ForwardLinks { from, to, links })).await;
+}
+
+/// Adds a remote without a key, which is therefore never called.
+async fn fill_remotes(home: &Store, user: UserId) {
+    home.commit_system(MemoryRemote::add_change("idle")).await;
+    let remote = home.read_system(|view| remote_by_name(view, "idle")).await.unwrap().id;
+    let used_by = RemoteUse::SourceOf { user, bucket: BucketId(1), name: "moving".to_owned() };
+    home.commit_system(SystemChange::ChangeRemote(RemoteChange::AddRemoteUse { remote, used_by })).await;
 }

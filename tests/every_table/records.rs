@@ -20,6 +20,7 @@ use onggi_cluster::metadata::key::{
 use onggi_cluster::metadata::membership::partition_map::PartitionMap;
 use onggi_cluster::metadata::notification::EventCounts;
 use onggi_cluster::metadata::object::{Content, VersionKind, VersionRecord};
+use onggi_cluster::metadata::remote::RemoteRecord;
 use onggi_cluster::metadata::replication::OutboxCounts;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::upload;
@@ -157,6 +158,10 @@ impl Store {
             }
             Key::Bucket(_, BucketKey::Replication(ReplicationKey::Counts(_))) => {
                 OutboxCounts { refusal: String::new(), ..Record::from_bytes(&value).unwrap() }.to_bytes()
+            }
+            // A restore makes every remote read-only.
+            Key::System(SystemKey::Remote(_)) => {
+                RemoteRecord { is_read_only: true, ..Record::from_bytes(&value).unwrap() }.to_bytes()
             }
             Key::Bucket(_, BucketKey::Bucket) => {
                 let mut bucket = BucketRecord::from_bytes(&value).unwrap();

@@ -26,6 +26,7 @@ mod proxies;
 mod recover;
 mod refusals;
 mod regions;
+mod remotes;
 mod secrets;
 mod service_unit;
 mod setup;

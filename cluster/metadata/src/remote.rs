@@ -250,3 +250,49 @@ pub(crate) fn restore(draft: &mut Draft<'_>, restored: RemoteRecord) -> Decision
     draft.put(SystemSpace.remote(restored.id), &RemoteRecord { is_read_only: true, ..restored });
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::system_change::SystemChange;
+    use crate::test_group::TestGroup;
+
+    fn commit(group: &mut TestGroup, change: RemoteChange) -> Outcome {
+        group.commit_system(SystemChange::ChangeRemote(change))
+    }
+
+    fn add_far(group: &mut TestGroup) -> RemoteId {
+        let add = RemoteChange::AddRemote { name: "far".into(), settings: Default::default(), is_read_only: false };
+        assert_eq!(commit(group, add.clone()), Outcome::Done);
+        assert_eq!(commit(group, add), Outcome::Refused(Refusal::RemoteExists));
+        remote_by_name(&group.records, "far").unwrap().unwrap().id
+    }
+
+    #[test]
+    fn a_use_and_a_removal_exclude_each_other() {
+        let mut group = TestGroup::new();
+        let remote = add_far(&mut group);
+        let used_by = RemoteUse::SourceOf { user: UserId(2), bucket: BucketId(1), name: "photos".into() };
+        let add_use = RemoteChange::AddRemoteUse { remote, used_by: used_by.clone() };
+        assert_eq!(commit(&mut group, add_use.clone()), Outcome::Done);
+        let in_use = Refusal::RemoteInUse { used_by: "the source of the bucket photos".into() };
+        assert_eq!(commit(&mut group, RemoteChange::RemoveRemote { remote }), Outcome::Refused(in_use));
+        assert_eq!(commit(&mut group, RemoteChange::RemoveRemoteUse { remote, used_by }), Outcome::Done);
+        assert_eq!(commit(&mut group, RemoteChange::RemoveRemote { remote }), Outcome::Done);
+        assert_ne!(add_far(&mut group), remote, "the id was used again");
+        assert_eq!(commit(&mut group, add_use), Outcome::Refused(Refusal::NoSuchRemote));
+    }
+
+    #[test]
+    fn an_update_neither_undoes_another_nor_changes_the_place() {
+        let mut group = TestGroup::new();
+        let remote = add_far(&mut group);
+        let mut update = |revision, prefix: &str| {
+            let settings = RemoteSettings { prefix: prefix.into(), ..Default::default() };
+            commit(&mut group, RemoteChange::UpdateRemote { remote, revision, settings, is_read_only: true })
+        };
+        assert_eq!(update(1, ""), Outcome::Done);
+        assert_eq!(update(1, ""), Outcome::Refused(Refusal::StaleRemote));
+        assert_eq!(update(2, "other/"), Outcome::Refused(Refusal::RemotePlaceFixed));
+    }
+}

@@ -140,6 +140,10 @@ fn measure_cluster(bed: &mut Bed) {
         dialect::stored_dialect(view);
         named_key::named_key(view, "key");
         named_key::named_keys(view);
+        crate::remote::remote(view, crate::remote::RemoteId(1));
+        crate::remote::remote_by_name(view, "far");
+        crate::remote::remotes(view);
+        crate::remote::uses(view, crate::remote::RemoteId(1), PAGE);
         notification::query::notification_targets(view);
         notification::query::notification_target(view, TARGET);
         notification::query::notified_users(view);

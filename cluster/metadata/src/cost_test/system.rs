@@ -188,6 +188,7 @@ fn accounts(bed: &mut Bed) {
     bed.flat(SystemChange::ChangePerson(PersonChange::SetDirectoryGroups { user: ANN, subject: any(), groups: any() }));
     bed.flat(SystemChange::SetMasterKeys(MasterKeysRecord { step: 1, ..any() }));
     bed.flat(SystemChange::ChangeNamedKey { name: any(), change: any() });
+    bed.flat(SystemChange::ChangeRemote(any()));
     bed.flat(SystemChange::DeleteUser { user });
     bed.linear(SystemChange::DeleteUser { user: ANN });
 }

@@ -12,6 +12,7 @@ use crate::key::{
     SystemSpace, TreeKey, TreeSpace, parse,
 };
 use crate::object::alias::VersionAlias;
+use crate::remote::RemoteId;
 use crate::replication::DestinationId;
 use crate::tree::twins::SideEntry;
 
@@ -104,7 +105,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             bucket().mirror_upload(there, "k"),
             of_replication(ReplicationKey::MirrorUpload { destination: there, key: text("k") }),
         ),
-        (SystemSpace.mirror(crate::remote::RemoteId(9)), Key::System(SystemKey::Mirror(crate::remote::RemoteId(9)))),
+        (SystemSpace.mirror(RemoteId(9)), Key::System(SystemKey::Mirror(RemoteId(9)))),
         (tree.tree(), of_tree(TreeKey::Tree)),
         (tree.entry(entry, "a", true), of_tree(TreeKey::Entry { parent: entry, name: text("a/") })),
         (tree.entry(entry, "a", false), of_tree(TreeKey::Entry { parent: entry, name: text("a") })),
@@ -222,6 +223,11 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.queued_mail(UserId(2), 1), Key::System(SystemKey::QueuedMail { user: UserId(2), kind: 1 })),
         (SystemSpace.mail_budget(UserId(2), 1), Key::System(SystemKey::MailBudget { user: UserId(2), kind: 1 })),
         (SystemSpace.mail_state(), Key::System(SystemKey::MailState)),
+        (SystemSpace.remote(RemoteId(9)), Key::System(SystemKey::Remote(RemoteId(9)))),
+        (
+            SystemSpace.remote_use(RemoteId(9), "u"),
+            Key::System(SystemKey::RemoteUse { remote: RemoteId(9), label: text("u") }),
+        ),
         (SystemSpace.named_key("k"), Key::System(SystemKey::NamedKey { name: text("k") })),
         (SystemSpace.team(UserId(3)), Key::System(SystemKey::Team(UserId(3)))),
         (SystemSpace.team_name("t"), Key::System(SystemKey::TeamName { folded: text("t") })),
