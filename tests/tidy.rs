@@ -72,6 +72,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("src/adapters/ldap/transport.rs", 1),
     ("src/adapters/minio-data/walk.rs", 1),
     ("src/api/minio/takeover/remote_files.rs", 1),
+    ("src/clients/import/tiers.rs", 1),
     ("src/server/node/disks/closing.rs", 1),
     ("src/server/node/disks/host.rs", 3),
     ("src/server/node/startup/late_disks.rs", 1),

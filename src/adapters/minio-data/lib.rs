@@ -10,6 +10,7 @@
 //! | `BUCKET/KEY/UUID/part.N` | one Reed-Solomon shard per block, each after its HighwayHash |
 //! | `BUCKET/KEY/xl.json`, `part.N` | the same before 2020, perhaps with one checksum per file |
 //! | `.minio.sys/buckets/BUCKET/.metadata.bin` | bucket settings |
+//! | `.minio.sys/config/tier-config.bin` | remote tiers with their keys, perhaps encrypted |
 //! | `.minio.sys/config/iam` | users and policies, perhaps encrypted |
 //! | `.minio.sys/buckets/BUCKET/KEY/fs.json` | headers in the plain-file layout, whose only checksum is the ETag |
 
@@ -38,6 +39,7 @@ mod settings;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod version;
 mod walk;
 mod xl_json;
@@ -63,6 +65,7 @@ pub use crate::scan::{Position, Scans};
 pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;
 pub use crate::stream::Stream;
+pub use crate::tier::{Tier, TierBucket, TierObject, TierReader};
 use crate::version::Verdict;
 pub use crate::version::{Encryption, Object, State, Version};
 use crate::walk::{Listed, Walk};
@@ -75,6 +78,7 @@ const DOCUMENT_BYTES_MAX: u64 = 32 << 20;
 pub struct MinioData {
     layout: Arc<Layout>,
     secrets: Arc<Secrets>,
+    tier_reader: Option<Arc<dyn TierReader>>,
 }
 
 /// A key with its versions, the oldest first.
@@ -107,7 +111,11 @@ impl MinioData {
     }
 
     pub fn from_disks(disks: &[DiskPath], secrets: Secrets) -> Result<Self> {
-        let data = Self { layout: Arc::new(Layout::open(disks, Purpose::Import, None)?), secrets: Arc::new(secrets) };
+        let data = Self {
+            layout: Arc::new(Layout::open(disks, Purpose::Import, None)?),
+            secrets: Arc::new(secrets),
+            tier_reader: None,
+        };
         // `pool.bin` is only a cross-check, so damage in it is ignored.
         let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));
         let pools = pools.unwrap_or_default();
@@ -125,7 +133,11 @@ impl MinioData {
     /// says that `disks` lacks those of a machine that does not answer.
     pub fn open_for_reads(disks: &[DiskPath], secrets: Secrets, has_silent_machines: bool) -> Result<Self, ReadError> {
         let silence = has_silent_machines.then(|| "a machine that has disks of MinIO's does not answer".to_owned());
-        Ok(Self { layout: Arc::new(Layout::open(disks, Purpose::Lookups, silence)?), secrets: Arc::new(secrets) })
+        Ok(Self {
+            layout: Arc::new(Layout::open(disks, Purpose::Lookups, silence)?),
+            secrets: Arc::new(secrets),
+            tier_reader: None,
+        })
     }
 
     /// Returns whether opening the data again might find more disks.
@@ -197,8 +209,7 @@ impl MinioData {
         {
             return Err(ReadError::NoAnswer(reason.clone()).into());
         }
-        let mut versions: Vec<_> =
-            stored.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)).collect();
+        let mut versions: Vec<_> = stored.into_iter().map(|found| Version::new(found, (bucket, key), self)).collect();
         // Only the newest version of each id is kept. While a pool is being drained, two pools have the same version,
         // and a null version may have been replaced.
         versions.sort_by_key(|version| std::cmp::Reverse(version.modified_ns));

@@ -1,7 +1,8 @@
 //! Decides which versions of a key exist when the disks of a set disagree.
 //!
 //! A version exists if at least as many disks have it as it has data shards. A delete marker exists if half of the
-//! disks have it. The majority decides tags and locks, and in a tie the later lock wins.
+//! disks have it. A transitioned version needs no shards, so a majority of the disks is enough for it. The majority
+//! decides tags and locks, and in a tie the later lock wins.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use anyhow::Result;
 use crate::disks::Set;
 use crate::erasure::{ShardLocation, Shards};
 use crate::error::{ReadError, is_no_answer};
-use crate::version::{Fields, Location, Stored, Verdict};
+use crate::version::{Fields, Location, Stored, Verdict, is_transitioned};
 use crate::walk::{Listed, folder_of};
 use crate::xl_meta::{self, Kind, Record, Write};
 
@@ -78,6 +79,7 @@ fn decide(write: Write, votes: Votes, width: usize, unknown: usize, silence: Opt
         return None;
     }
     let read_quorum = if let Kind::Object { code, .. } = &kind { code.data.into() } else { (width / 2).max(1) };
+    let read_quorum = if is_transitioned(&fields) { read_quorum.min(width / 2 + 1) } else { read_quorum };
     let write_quorum = read_quorum.max(width / 2 + 1);
     let verdict = match &kind {
         _ if holders < read_quorum && silence.is_some() && holders + unknown >= read_quorum => Verdict::Undecided,
@@ -110,7 +112,21 @@ fn last_change(fields: &Fields) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Fields, Kind, Votes, Write, decide};
+    use super::{Fields, Kind, Verdict, Votes, Write, decide};
+    use crate::erasure::Code;
+
+    #[test]
+    fn a_majority_is_enough_for_a_transitioned_version() {
+        let (code, _) = Code::with_shard([12, 4, 1 << 20, 1]).unwrap();
+        let is_readable = |status: &str, holders: usize| {
+            let kind = Kind::Object { folder: String::new(), code, parts: Vec::new() };
+            let fields = Fields::from([("x-minio-internal-transition-status".to_owned(), status.as_bytes().to_vec())]);
+            let votes = Votes { fields: [(fields, holders)].into(), shards: Vec::new() };
+            let stored = decide(Write { modified_ns: 1, id: "null".to_owned(), kind }, votes, 16, 0, None).unwrap();
+            matches!(stored.verdict, Verdict::Readable(_))
+        };
+        assert!(is_readable("complete", 9) && !is_readable("complete", 8) && !is_readable("pending", 9));
+    }
 
     #[test]
     fn in_a_tie_the_later_lock_holds() {

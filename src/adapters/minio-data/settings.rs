@@ -93,6 +93,6 @@ pub fn pools_in_use(file: &[u8]) -> Option<Vec<String>> {
     Some(in_use.map(|pool| pool["cl"].as_str().unwrap_or("?").to_owned()).collect())
 }
 
-fn map_in(file: &[u8]) -> Option<Value> {
+pub fn map_in(file: &[u8]) -> Option<Value> {
     xl_meta::value(&mut file.get(4..)?).ok().filter(Value::is_map)
 }

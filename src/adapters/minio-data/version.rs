@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::MinioData;
 use crate::checksum::Checksum;
 use crate::cipher::{Key, SEALING, dare_payload_bytes};
 use crate::client_key::Sealed;
@@ -17,6 +18,7 @@ use crate::decoder::{Coding, Decoder, StoredPart};
 use crate::erasure::Shards;
 use crate::secrets::Secrets;
 use crate::stream::{Stream, blocks};
+use crate::tier::{OnTier, TierObject, with_md5_check};
 
 pub const NULL: &str = "null";
 const INTERNAL: &str = "x-minio-internal-";
@@ -65,6 +67,11 @@ pub enum Location {
     Shards(Shards),
     /// A plain file with all parts, one after the other.
     File(PathBuf),
+    /// An object on a remote tier, and the local copy that `mc ilm restore` has made of it.
+    Tier {
+        tier: OnTier,
+        restored: Option<Box<Location>>,
+    },
 }
 
 #[derive(Debug, PartialEq)]
@@ -113,6 +120,9 @@ pub struct Object {
     pub checksum: Option<Checksum>,
     /// The description of an object with SSE-C.
     pub sealed: Option<Sealed>,
+    /// Where a transitioned version lies.
+    pub tiered: Option<TierObject>,
+    is_replica: bool,
     pieces: Vec<Piece>,
     /// Where the stored bytes are, or why they cannot be read.
     location: Result<Location, String>,
@@ -132,7 +142,7 @@ struct Piece {
 
 impl Version {
     /// Decodes a stored version. `name` is the bucket and the key.
-    pub(crate) fn new(stored: Stored, name: (&str, &str), secrets: &Secrets) -> Self {
+    pub(crate) fn new(stored: Stored, name: (&str, &str), data: &MinioData) -> Self {
         let Stored { id, modified_ns, fields, parts, verdict } = stored;
         let is_purged = internal(&fields, "purgestatus").is_some_and(|status| !status.is_empty());
         let pieces = pieces(&fields, &parts);
@@ -156,7 +166,7 @@ impl Version {
             Ok(pieces) => (pieces, location),
             Err(error) => (Vec::new(), location.and(Err(error.to_string()))),
         };
-        let object = Box::new(Object::new(fields, pieces, location, name, secrets));
+        let object = Box::new(Object::new(fields, pieces, location, name, data));
         match object.location.as_ref().err().or(object.coding.as_ref().err()).cloned() {
             None => version(State::Object(object), None),
             Some(reason) => version(State::Unreadable(reason), Some(Unreadable::Object(object))),
@@ -201,11 +211,11 @@ impl Object {
         pieces: Vec<Piece>,
         mut location: Result<Location, String>,
         (bucket, key): (&str, &str),
-        secrets: &Secrets,
+        data: &MinioData,
     ) -> Self {
-        if internal(&fields, "transition-status") == Some("complete") && !fields.contains_key("x-amz-restore") {
-            let tier = internal(&fields, "transition-tier").unwrap_or("?");
-            location = Err(format!("its data is on the tier {tier}: import it over S3"));
+        let tiered = tier_object(&fields, &pieces);
+        if let Some(object) = &tiered {
+            location = location.and_then(|local| tier_location(object, local, &fields, data));
         }
         let compression = internal(&fields, "compression");
         if compression.is_some_and(|name| !matches!(name, "klauspost/compress/s2" | "golang/snappy/LZ77")) {
@@ -215,7 +225,7 @@ impl Object {
         let has_part_keys = internal(&fields, "encrypted-multipart").is_some();
         let path = format!("{bucket}/{}", key.trim_end_matches('/'));
         let encryption = encryption(&fields);
-        let coding = object_key(&fields, encryption.as_ref(), (bucket, &path), secrets)
+        let coding = object_key(&fields, encryption.as_ref(), (bucket, &path), &data.secrets)
             .map(|key| Coding { key, has_part_keys, is_compressed })
             .map_err(|error| format!("{error:#}"));
         let key = coding.as_ref().ok().and_then(|coding| coding.key);
@@ -237,8 +247,22 @@ impl Object {
         let is_sealed = encryption.is_none() && sse(&fields, "seal-algorithm") == Some(SEALING);
         let sealed = if is_sealed { describe() } else { None };
         let is_etag_md5 = is_md5 && pieces.len() <= 1;
+        let is_replica = internal(&fields, "replica-status").is_some_and(|status| !status.is_empty())
+            || fields.get("x-amz-replication-status").is_some_and(|status| status == b"REPLICA");
         fields.retain(|name, _| !name.starts_with(INTERNAL) && name != "etag" && name != "md5sum");
-        Self { etag, is_etag_md5, headers: fields, encryption, checksum, sealed, pieces, location, coding }
+        Self {
+            etag,
+            is_etag_md5,
+            headers: fields,
+            encryption,
+            checksum,
+            sealed,
+            tiered,
+            is_replica,
+            pieces,
+            location,
+            coding,
+        }
     }
 
     /// Returns the byte range of each part.
@@ -254,7 +278,19 @@ impl Object {
     /// Returns a stream of the bytes in `range`. The stream fails rather than return a byte whose checksum is wrong,
     /// and it fails if the data ends too early. It begins at the package or the indexed block that holds the range.
     pub fn read(&self, range: Range<u64>) -> Stream {
-        self.stream(range, Piece::range, self.coding.clone())
+        let stream = self.stream(range.clone(), Piece::range, self.coding.clone());
+        match &self.tiered {
+            Some(tiered) if range == (0..tiered.bytes) && self.relies_on_etag() => {
+                with_md5_check(stream, tiered.bytes, self.etag.clone())
+            }
+            _ => stream,
+        }
+    }
+
+    /// Returns whether the ETag is the only checksum that the bytes have on a tier. A replica may have a foreign ETag.
+    fn relies_on_etag(&self) -> bool {
+        let is_plain = self.coding.as_ref().is_ok_and(|coding| coding.key.is_none() && !coding.is_compressed);
+        is_plain && self.is_etag_md5 && !self.is_replica
     }
 
     /// Returns why not even the stored bytes can be read, if they cannot.
@@ -316,15 +352,49 @@ impl Piece {
     /// Opens a range of the part's stored bytes.
     fn read(&self, location: &Location, range: Range<u64>) -> Result<BufReader<Stream>> {
         let bytes = range.end - range.start;
-        let stream: Stream = match location {
+        Ok(BufReader::with_capacity(bytes.clamp(1, STEP_BYTES) as usize, self.open(location, range)?))
+    }
+
+    fn open(&self, location: &Location, range: Range<u64>) -> Result<Stream> {
+        let in_all_parts = self.stored_start + range.start..self.stored_start + range.end;
+        Ok(match location {
             Location::Shards(shards) => shards.read(self.part.number, self.part.stored_bytes, range),
             Location::File(path) => {
                 let mut file = File::open(path)?;
-                file.seek(SeekFrom::Start(self.stored_start + range.start))?;
-                Box::new(file.take(bytes))
+                file.seek(SeekFrom::Start(in_all_parts.start))?;
+                Box::new(file.take(range.end - range.start))
             }
-        };
-        Ok(BufReader::with_capacity(bytes.clamp(1, STEP_BYTES) as usize, stream))
+            Location::Tier { tier, restored: None } => tier.read(in_all_parts),
+            Location::Tier { tier, restored: Some(local) } => tier.read_behind(self.open(local, range)?, in_all_parts),
+        })
+    }
+}
+
+pub fn is_transitioned(fields: &Fields) -> bool {
+    internal(fields, "transition-status") == Some("complete")
+}
+
+fn tier_object(fields: &Fields, pieces: &[Piece]) -> Option<TierObject> {
+    let version = internal(fields, "transitioned-versionid").filter(|version| !version.is_empty());
+    is_transitioned(fields).then(|| TierObject {
+        tier: internal(fields, "transition-tier").unwrap_or("?").to_owned(),
+        key: internal(fields, "transitioned-object").unwrap_or_default().to_owned(),
+        version: version.map(str::to_owned),
+        bytes: pieces.last().map_or(0, |piece| piece.stored_range().end),
+    })
+}
+
+/// Decides where a transitioned version is read. `local` holds its bytes only after a restore has ended.
+fn tier_location(object: &TierObject, local: Location, fields: &Fields, data: &MinioData) -> Result<Location, String> {
+    let is_restored = fields.get("x-amz-restore").is_some_and(|state| String::from_utf8_lossy(state).contains("false"));
+    let reader = data.tier_reader.clone().filter(|reader| !object.key.is_empty() && reader.has_tier(&object.tier));
+    match reader {
+        Some(reader) => {
+            let tier = OnTier { object: object.clone(), reader };
+            Ok(Location::Tier { tier, restored: is_restored.then(|| Box::new(local)) })
+        }
+        None if is_restored || object.bytes == 0 => Ok(local),
+        None => Err(format!("its data is on the tier {}: import it over S3", object.tier)),
     }
 }
 

@@ -17,6 +17,7 @@ mod policies;
 mod report;
 mod rules;
 mod source;
+mod tiers;
 mod users;
 mod version;
 
@@ -45,6 +46,7 @@ pub use crate::original::tags_in_header;
 use crate::report::Interrupted;
 pub use crate::report::{Counts, Observer, Report};
 use crate::source::Source;
+pub use crate::tiers::blocking_stream;
 use crate::version::Version;
 
 /// Bucket settings whose documents are copied unchanged. The first must be set before any object is copied.
@@ -195,6 +197,7 @@ async fn execute(
 ) -> Result<()> {
     let own_ca = authority(connection.ca.clone(), &connection.data_dir);
     let to = Store::new(&arguments.to, &arguments.to_region, admin.credentials.clone(), own_ca.as_deref())?;
+    let report = Report::default();
     let (store, directory);
     let from = match &arguments.from {
         Some(url) => {
@@ -211,11 +214,12 @@ async fn execute(
             for pattern in &arguments.directories {
                 paths.extend(ellipses::expand(pattern)?.into_iter().map(PathBuf::from));
             }
-            directory = Directory { data: MinioData::open(&paths, secrets()?)? };
+            let data = MinioData::open(&paths, secrets()?)?;
+            directory = Directory { data: tiers::attach(data, arguments.from_ca.as_deref(), &report) };
             Source::Directory(&directory)
         }
     };
-    let import = Import { from, admin, to: &to, ceph: None, own_ca, arguments, report: Report::default(), names: None };
+    let import = Import { from, admin, to: &to, ceph: None, own_ca, arguments, report, names: None };
     import.import_all().await?.print(connection.json)
 }
 

@@ -31,17 +31,8 @@ pub async fn copy(report: &Report, bucket: Bucket<'_>, setting: &str, root: Elem
     let Element { name, children, .. } = root;
     ensure!(!name.is_empty(), "the document is not XML");
     let mut rules = Vec::new();
-    for mut rule in children.into_iter().filter(|rule| !rule.children.is_empty()) {
+    for rule in children.into_iter().filter(|rule| !rule.children.is_empty()) {
         let subject = format!("its {setting} rule {}", label(&rule));
-        if remove_transitions(&mut rule) {
-            report.note(
-                bucket.source,
-                &format!("the transition in {subject} is not enforced, because Onggi has no tiers"),
-            );
-            if EXPIRATIONS.iter().all(|action| rule.child(action).is_none()) {
-                continue;
-            }
-        }
         for event in rule.children("Event") {
             if UNSENT_EVENTS.iter().any(|unsent| event.text.starts_with(unsent)) {
                 report.note(bucket.source, &format!("{subject} asks for {}, which Onggi never sends", event.text));
@@ -49,29 +40,32 @@ pub async fn copy(report: &Report, bucket: Bucket<'_>, setting: &str, root: Elem
         }
         rules.push(rule);
     }
-    let put = |rules: &[&Element]| {
+    let put = |rules: &[Element]| {
         let document = XmlWriter::root(&name, |xml| rules.iter().for_each(|rule| write(xml, rule)));
         bucket.to.bytes(bucket.target_call(Method::PUT).query(setting, "").body(document))
     };
     if rules.is_empty() {
         return Ok(());
     }
-    let all: Vec<&Element> = rules.iter().collect();
-    match put(&all).await {
+    match put(&rules).await {
         Err(error) if is_refusal(&error) => {}
         outcome => return outcome.map(drop),
     }
     // A refused document changes nothing, so the last one that was accepted stays in force.
     let mut accepted = Vec::new();
-    for rule in all {
-        accepted.push(rule);
-        match put(&accepted).await {
-            Ok(_) => {}
-            Err(error) if is_refusal(&error) => {
-                accepted.pop();
-                report.note(bucket.source, &format!("its {setting} rule {} is left out: {error:#}", label(rule)));
-            }
-            Err(error) => return Err(error),
+    for rule in rules {
+        let subject = format!("its {setting} rule {}", label(&rule));
+        let mut untried = Some(rule);
+        while let Some(rule) = untried.take() {
+            accepted.push(rule);
+            let error = match put(&accepted).await {
+                Ok(_) => break,
+                Err(error) if is_refusal(&error) => error,
+                Err(error) => return Err(error),
+            };
+            untried = accepted.pop().and_then(without_transitions);
+            let refused = if untried.is_some() { format!("the transition in {subject}") } else { subject.clone() };
+            report.note(bucket.source, &format!("{refused} is left out: {error:#}"));
         }
     }
     Ok(())
@@ -87,11 +81,12 @@ fn label(rule: &Element) -> String {
     format!("`{}`", names.collect::<Vec<_>>().join(" "))
 }
 
-/// Returns whether the rule had a transition.
-fn remove_transitions(rule: &mut Element) -> bool {
+/// Returns the rest of a rule that has both a transition and an expiration.
+fn without_transitions(mut rule: Element) -> Option<Element> {
     let count = rule.children.len();
     rule.children.retain(|child| !TRANSITIONS.contains(&child.name.as_str()));
-    rule.children.len() < count
+    let has_expiration = EXPIRATIONS.iter().any(|action| rule.child(action).is_some());
+    (rule.children.len() < count && has_expiration).then_some(rule)
 }
 
 fn write(xml: &mut XmlWriter, element: &Element) {
