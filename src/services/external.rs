@@ -89,6 +89,28 @@ impl ExternalService {
         }
     }
 
+    /// Returns whether any storage class lies on a remote.
+    pub fn has_remote_classes(&self) -> bool {
+        self.data.tiers().tiers.iter().any(|tier| self.data.is_remote_class(tier.class))
+    }
+
+    /// Returns for each body of one page whether the class of its version lies on a remote.
+    pub async fn are_of_remote_class(&self, bucket: BucketSpace, page: &[ListedBody]) -> Result<Vec<bool>> {
+        let none = || vec![false; page.len()];
+        let Some(first) = page.first().filter(|_| self.has_remote_classes()) else { return Ok(none()) };
+        let ids: Vec<BodyId> = page.iter().map(|body| body.id.clone()).collect();
+        let read = self.metadata.read_name(bucket.into(), &first.id.key, move |view, owner, range| {
+            let mut classes = Vec::new();
+            for id in &ids {
+                let found = query::body(view, owner, &BodyId { bucket: range.id, ..id.clone() })?;
+                classes.push(found.map(|found| found.version.options.storage_class));
+            }
+            Ok(classes)
+        });
+        let Some(in_range) = read.await? else { return Ok(none()) };
+        Ok(in_range.found.iter().map(|class| class.is_some_and(|class| self.data.is_remote_class(class))).collect())
+    }
+
     /// Returns whether any version of the key still needs the source, because a body waits or is left out.
     pub async fn has_bodies(&self, bucket: BucketSpace, key: &str) -> Result<bool> {
         let wanted = key.to_owned();

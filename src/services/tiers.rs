@@ -46,6 +46,11 @@ impl TierService {
         self.tiers.status().await
     }
 
+    /// Returns all tiers without calling their remotes.
+    pub async fn records(&self) -> Result<Vec<TierRecord>> {
+        Ok(self.tiers.current().await?.tiers)
+    }
+
     pub async fn find(&self, class: StorageClass) -> Result<Option<TierRecord>> {
         Ok(self.tiers.current().await?.by_class(class).cloned())
     }

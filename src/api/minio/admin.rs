@@ -11,6 +11,7 @@ mod groups;
 mod keys;
 mod policies;
 mod server;
+mod tiers;
 mod trace;
 mod users;
 
@@ -112,10 +113,17 @@ pub async fn answer(
 
 impl Call<'_> {
     async fn run(&self, method: &str, name: &str) -> Result<Reply> {
+        if let Some(tier) = name.strip_prefix("tier/") {
+            return self.call_on_tier(method, tier).await;
+        }
         match (method, name) {
             ("GET", "info") => self.info().await,
             ("PUT", "set-bucket-quota") => self.set_quota().await,
             ("GET", "get-bucket-quota") => self.quota().await,
+
+            ("PUT", "tier") => self.add_tier().await,
+            ("GET", "tier") => self.list_tiers().await,
+            ("GET", "tier-stats") => self.tier_stats().await,
 
             ("GET", "get-config-kv") => self.get_config().await,
             ("GET", "help-config-kv") => self.config_help(),

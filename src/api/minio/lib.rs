@@ -20,6 +20,7 @@ mod setup;
 mod start;
 mod survey;
 mod takeover;
+mod tier;
 mod watch;
 
 pub use endpoints::Endpoints;

@@ -34,6 +34,8 @@ pub struct Setup {
     pub has_public_metrics: bool,
     /// Whether other machines can connect without TLS.
     pub allows_plain_http: bool,
+    /// The certificate authorities of `--certs-dir` in PEM, which the remotes of tiers trust.
+    pub authority: Option<String>,
     pub hosts: Option<Hosts>,
     pub takeover: Option<Takeover>,
     /// Whether an identity provider or a directory is configured, whose users may get policies.

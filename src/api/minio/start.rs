@@ -229,6 +229,7 @@ impl Start {
         stored.extend_from_slice(&inherited);
         ignored.extend(config.ignored);
         ignored.extend(subsystems::without_effect(&own));
+        let trusted = authority.as_ref().map(std::fs::read_to_string).transpose()?;
         let mut setup = match multi_host {
             None => environment.translate(data_dirs.len(), &mut settings)?,
             Some(multi_host) => {
@@ -246,6 +247,7 @@ impl Start {
              it, or set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD",
             data_dirs[0]
         );
+        setup.authority = trusted;
         setup.has_provider = external::openid(&mut environment, &mut settings, &mut ignored)?;
         ldap::translate(&mut environment, &mut settings, &mut ignored, &mut setup)?;
         // A machine that is told to join a cluster takes the dialect that the cluster has.
@@ -263,6 +265,7 @@ impl Start {
         }
         if let Some(takeover) = &mut setup.takeover {
             takeover.inherited = inherited;
+            takeover.authority.clone_from(&setup.authority);
         }
         setup.buckets.extend(match setup.takeover.as_ref().filter(|takeover| !takeover.is_idle()) {
             Some(takeover) => takeover.exclude_minio_folders(buckets_from_folders(&directories[0], &mut Vec::new())),

@@ -20,8 +20,10 @@ mod record;
 pub mod remote_files;
 pub mod removal;
 mod source;
+mod tiers;
 mod unverified;
 
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -92,6 +94,8 @@ const START_OVER: &str = "If no client has written to this store, remove the fol
 pub struct Takeover {
     /// The variables that this start has derived from MinIO's stored settings.
     pub inherited: Vec<String>,
+    /// The certificate authorities that MinIO trusted, in PEM.
+    pub authority: Option<String>,
     directories: Vec<PathBuf>,
     /// MinIO's data. It is `None` if an earlier start has completed the takeover, and in a list of hosts.
     data: Option<MinioData>,
@@ -224,6 +228,7 @@ impl Takeover {
         Self {
             recorder: Recorder::new(directories, state.clone(), link),
             inherited: Vec::new(),
+            authority: None,
             directories: directories.to_vec(),
             data,
             host_list,
@@ -237,6 +242,12 @@ impl Takeover {
 
     pub fn external_source(&self) -> Arc<dyn ExternalSource> {
         Arc::new(self.source.clone())
+    }
+
+    /// Returns whether versions may still be read from MinIO's objects on this tier.
+    pub fn needs_tier(&self, name: &str) -> bool {
+        let state = self.state.lock();
+        state.record.as_ref().is_some_and(|record| record.waiting().is_some() && record.tiers.contains(name))
     }
 
     /// Records a key whose copy another host could not verify.
@@ -418,6 +429,11 @@ impl Takeover {
         if self.directories.iter().any(|directory| has_uploads(directory)) {
             run.on_message("unfinished multipart uploads are left out", false);
         }
+        let mut tiers = BTreeSet::new();
+        if earlier.defers_bodies {
+            tiers = tiers::take_over(&services, data, self.authority.as_deref(), &run).await?;
+        }
+        let data = &data.clone().with_tiers(self.source.tiers().reader(Some(tiers.clone())));
         let names = Names { services: &services, store, data, run: &run, began_ms: earlier.began_ns / 1_000_000 };
         // A takeover that commit b2f29ef3 has begun ends as it began. Its last versions may still lack their locks,
         // which only the copy over S3 adds, and its store may be below the format level of external bodies.
@@ -442,6 +458,7 @@ impl Takeover {
                 record.bytes = record.done.bytes;
             }
             record.bodies = bodies;
+            record.tiers = tiers;
             record.cluster = Some(services.regions.cluster_id());
         })
     }

@@ -4,16 +4,16 @@
 use futures::{StreamExt, TryStreamExt};
 use md5::{Digest, Md5};
 use onggi_admission::ticket;
-use onggi_cluster::data::{BlobWriter, ExternalFault, ReadPurpose};
+use onggi_cluster::data::{BlobCopy, BlobWriter, ExternalFault, ReadPurpose};
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::limits::FOREIGN_PROBLEM_BYTES;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
-use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::command::{NewContent, VersionSelector};
 use onggi_cluster::metadata::object::external::query::{self, FoundBody};
 use onggi_cluster::metadata::object::external::{BodyId, BodyResult, ExternalBody, SettleBody};
 use onggi_cluster::metadata::object::opaque::ETagMode;
-use onggi_cluster::metadata::object::{self, Compression, Content, VersionKind};
+use onggi_cluster::metadata::object::{self, Compression, Content, StorageClass, VersionKind};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::upload;
@@ -99,6 +99,11 @@ impl ExternalService {
         };
         let reason = match stored {
             Ok(ReceivedBody { content, md5, .. }) => {
+                let on_tier = match purpose {
+                    ReadPurpose::Copy => self.move_to_remote(owner, &content, version.options.storage_class).await,
+                    ReadPurpose::Serve => None,
+                };
+                let content = on_tier.as_ref().map_or(content, |copy| copy.content.clone());
                 // With a key of the client or a named key, an ETag is never an MD5.
                 let is_compared = body.sealed_bytes.is_none() && sealed_key.is_none();
                 let has_parts = body.id.part > 0;
@@ -135,6 +140,17 @@ impl ExternalService {
             return Ok(CopyResult::LeftOut(reason));
         }
         self.settle(owner, settle(BodyResult::LeftOut { reason })).await
+    }
+
+    /// Moves a blob that is not committed yet to the remote of its class, so that the bodies of that class need no
+    /// space on the disks. If that fails, the blob stays, and moves later like any other.
+    async fn move_to_remote(&self, owner: OwnerKey, stored: &NewContent, class: StorageClass) -> Option<BlobCopy> {
+        if !self.data.is_remote_class(class) || !matches!(stored.content, Content::Blob { .. }) {
+            return None;
+        }
+        let copy = self.data.copy_to_class(owner, &stored.content, stored.bytes, class).await.ok()?;
+        self.data.discard_staged(&stored.content);
+        Some(copy)
     }
 
     async fn settle(&self, owner: OwnerKey, settle: SettleBody) -> Result<CopyResult> {

@@ -189,6 +189,7 @@ impl Environment {
             named_key: None,
             has_public_metrics,
             allows_plain_http: false,
+            authority: None,
             hosts: None,
             takeover: None,
             has_provider: false,

@@ -61,6 +61,8 @@ struct Walk {
     services: Services,
     share: Share,
     tries_left_out: bool,
+    /// Whether this pass takes the bodies whose class lies on a remote, or the others.
+    takes_remote_bodies: bool,
     copied: u64,
     obstacle: Option<String>,
     /// Whether a body that is left out could not be tried.
@@ -102,6 +104,29 @@ pub async fn count_bodies(services: &Services) -> Result<Bodies> {
     Ok(Bodies { waiting, waiting_bytes, left_out, obstacle: None })
 }
 
+/// Leaves out of `bodies` those whose class lies on a remote, because they need no space on the disks.
+pub async fn without_remote_bodies(services: &Services, record: &Record, mut bodies: Bodies) -> Result<Bodies> {
+    if !services.external.has_remote_classes() {
+        return Ok(bodies);
+    }
+    let buckets: Vec<&String> = record.imported_buckets().collect();
+    for bucket in buckets {
+        let Some(space) = services.external.bucket(bucket).await? else { continue };
+        let mut page = services.external.page(space, None, BATCH_BODIES_MAX).await?;
+        while let Some(last) = page.last().map(|last| last.id.clone()) {
+            let are_remote = services.external.are_of_remote_class(space, &page).await?;
+            for (body, is_remote) in page.iter().zip(are_remote) {
+                if is_remote && body.left_out.is_none() {
+                    bodies.waiting = bodies.waiting.saturating_sub(1);
+                    bodies.waiting_bytes = bodies.waiting_bytes.saturating_sub(body.bytes);
+                }
+            }
+            page = services.external.page(space, Some(last), BATCH_BODIES_MAX).await?;
+        }
+    }
+    Ok(bodies)
+}
+
 impl Takeover {
     /// Copies the bodies once the node serves. Returns when the store needs none of MinIO's files.
     pub async fn copy_bodies(&self, node: &CopyContext<'_>) {
@@ -126,6 +151,7 @@ impl Takeover {
         tokio::select! {
             () = copier.keep_record(locks) => {}
             never = copier.copy() => match never {},
+            never = self.source.tiers().serve(node) => match never {},
         }
     }
 
@@ -185,7 +211,9 @@ impl Copier<'_> {
         let mut bodies = count_bodies(&services).await?;
         if bodies.waiting > 0 {
             let obstacle = self.obstacle.lock().clone();
-            let lacks_space = !self.is_freeing() && bodies.waiting_bytes > self.usable_bytes();
+            // The bodies of a remote class need no space here, and only a walk tells them from the others.
+            let is_forecast = !self.is_freeing() && !services.external.has_remote_classes();
+            let lacks_space = is_forecast && bodies.waiting_bytes > self.usable_bytes();
             bodies.obstacle = obstacle.or_else(|| lacks_space.then(|| self.no_space()));
         }
         if record.bodies.as_ref() != Some(&bodies) {
@@ -271,16 +299,34 @@ impl Copier<'_> {
             buckets.extend(summaries.into_iter().map(|summary| summary.bucket.name));
         }
         let share = self.share().await?;
-        let mut walk =
-            Walk { services, share, tries_left_out, copied: 0, obstacle: None, has_untried: false, has_skipped: false };
+        let mut walk = Walk {
+            services,
+            share,
+            tries_left_out,
+            takes_remote_bodies: false,
+            copied: 0,
+            obstacle: None,
+            has_untried: false,
+            has_skipped: false,
+        };
+        self.walk_buckets(&mut walk, &buckets).await;
+        // A tier may be slow or down, so its bodies come last.
+        if walk.services.external.has_remote_classes() {
+            walk.takes_remote_bodies = true;
+            walk.has_skipped = false;
+            self.walk_buckets(&mut walk, &buckets).await;
+        }
+        Ok(walk)
+    }
+
+    async fn walk_buckets(&self, walk: &mut Walk, buckets: &[String]) {
         for bucket in buckets {
             // A bucket whose group does not answer must not hold up the others.
-            if let Err(error) = self.walk_bucket(&mut walk, &bucket).await {
+            if let Err(error) = self.walk_bucket(walk, bucket).await {
                 walk.has_untried = true;
                 walk.obstacle = Some(format!("the copy is tried again, because it has failed: {error:#}"));
             }
         }
-        Ok(walk)
     }
 
     async fn walk_bucket(&self, walk: &mut Walk, bucket: &str) -> Result<()> {
@@ -288,7 +334,8 @@ impl Copier<'_> {
         let mut after = None;
         loop {
             let mut batch = walk.services.external.page(space, after.take(), BATCH_BODIES_MAX).await?;
-            let chosen = self.choose(walk, &mut batch);
+            let are_remote = walk.services.external.are_of_remote_class(space, &batch).await?;
+            let chosen = self.choose(walk, &mut batch, &are_remote);
             let Some(last) = batch.last() else { return Ok(()) };
             after = Some(last.id.clone());
             self.copy_batch(walk, bucket, space, &chosen).await;
@@ -337,7 +384,7 @@ impl Copier<'_> {
 
     /// Returns the first bodies of `batch` that are this host's and that fit. Removes from `batch` the bodies that are
     /// left for the next batch.
-    fn choose(&self, walk: &mut Walk, batch: &mut Vec<ListedBody>) -> Vec<ListedBody> {
+    fn choose(&self, walk: &mut Walk, batch: &mut Vec<ListedBody>, are_remote: &[bool]) -> Vec<ListedBody> {
         if batch.is_empty() {
             return Vec::new();
         }
@@ -347,9 +394,10 @@ impl Copier<'_> {
         let mut bytes = 0_u64;
         let mut seen = 0;
         let mut lacks_space = false;
-        for body in batch.iter() {
+        for (body, is_remote) in batch.iter().zip(are_remote) {
             let with_body = bytes.saturating_add(capacity::needed_bytes(body.bytes, &safety));
             let is_wanted = (body.left_out.is_none() || walk.tries_left_out) && walk.share.contains(&body.id.key);
+            let is_wanted = is_wanted && *is_remote == walk.takes_remote_bodies;
             // Small parts of many versions would use up the space, and none of those versions could be freed.
             let is_wanted = is_wanted && !(walk.has_skipped && body.id.part > 0);
             // A body that fits only alone begins the next batch, for which the space is measured again.

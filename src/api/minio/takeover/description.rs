@@ -50,8 +50,9 @@ impl Describer {
         let left_out = if object.sealed.is_some() { object.stored_fault().map(str::to_owned) } else { left_out };
         let parsed_etag = etag::parse(&object.etag);
         let parts = parsed_etag.map(|etag| parts(object, etag)).unwrap_or_default();
-        let storage_class = match text(object, "x-amz-storage-class").as_deref() {
-            Some("REDUCED_REDUNDANCY") => StorageClass::ReducedRedundancy,
+        let storage_class = match (&object.tiered, text(object, "x-amz-storage-class").as_deref()) {
+            (Some(tiered), _) => StorageClass::parse(&tiered.tier).unwrap_or(StorageClass::Standard),
+            (None, Some("REDUCED_REDUNDANCY")) => StorageClass::ReducedRedundancy,
             _ => StorageClass::Standard,
         };
         Some(NewObject {

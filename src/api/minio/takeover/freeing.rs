@@ -30,7 +30,7 @@ use crate::takeover::locator::Locator;
 use crate::takeover::record::{Bodies, Record, Trace};
 use crate::takeover::source::has_plain_files;
 use crate::takeover::unverified::Unverified;
-use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, has_files, removal};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, copier, has_files, removal};
 
 /// The pause between two rounds. It is as long as the last round, within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -164,7 +164,7 @@ impl Takeover {
             let offer = self.offer(node, services, &record, consent, memory).await;
             self.freeing.lock().offered_bytes = offer.as_ref().ok().copied();
             offer?;
-            self.begin_freeing(node, &record, consent).await?;
+            self.begin_freeing(node, services, &record, consent).await?;
         }
         let with_unverified = consent::covers_unverified(&self.directories);
         let counts = Some((bodies.waiting, bodies.left_out, with_unverified));
@@ -233,7 +233,13 @@ impl Takeover {
     }
 
     /// Locks MinIO out once all hosts agree, and permits the freeing once all hosts have locked it out.
-    async fn begin_freeing(&self, node: &CopyContext<'_>, record: &Record, consent: Consent) -> Result<()> {
+    async fn begin_freeing(
+        &self,
+        node: &CopyContext<'_>,
+        services: &Services,
+        record: &Record,
+        consent: Consent,
+    ) -> Result<()> {
         let others = match &self.host_list {
             Some(host_list) => host_list.stages().await?,
             None => Vec::new(),
@@ -252,7 +258,8 @@ impl Takeover {
                 output::bytes(node.storage.reserve_bytes.0),
                 capacity::free_space(node.system)
             );
-            check_fit(bodies, &safety, usable_bytes, minio_bytes)?;
+            let local_bodies = copier::without_remote_bodies(services, record, bodies.clone()).await?;
+            check_fit(&local_bodies, &safety, usable_bytes, minio_bytes)?;
         }
         let directories = self.directories.clone();
         let imported = record.clone();

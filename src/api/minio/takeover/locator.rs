@@ -12,11 +12,14 @@ const FORMAT: u8 = 1;
 const SEALED_FORMAT: u8 = 2;
 /// The first byte of a locator of a version whose ETag should follow from the MD5 of its bytes. The same fields follow.
 const MD5_FORMAT: u8 = 3;
+/// Is added to the first byte if the version was on a tier when the takeover began.
+const TIERED: u8 = 0x80;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Locator {
     pub bucket: String,
     pub key: String,
+    pub is_tiered: bool,
     id: String,
     /// With `version_bytes`, this tells a null version from the one that has replaced it.
     modified_ns: u64,
@@ -38,6 +41,7 @@ impl Locator {
         Self {
             bucket: bucket.to_owned(),
             key: key.to_owned(),
+            is_tiered: version.listed().is_some_and(|object| object.tiered.is_some()),
             id: version.id.clone(),
             modified_ns: version.modified_ns,
             version_bytes: version.bytes,
@@ -46,15 +50,18 @@ impl Locator {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![self.format];
+        let mut bytes = vec![if self.is_tiered { self.format | TIERED } else { self.format }];
         bytes.extend([self.modified_ns, self.version_bytes].into_iter().flat_map(u64::to_be_bytes));
         bytes.extend(format!("{}/{}/{}", self.id, self.bucket, self.key).into_bytes());
         bytes
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (format, rest) =
-            bytes.split_first().filter(|(format, _)| matches!(**format, FORMAT | SEALED_FORMAT | MD5_FORMAT))?;
+        let (first, rest) = bytes.split_first()?;
+        let format = first & !TIERED;
+        if !matches!(format, FORMAT | SEALED_FORMAT | MD5_FORMAT) {
+            return None;
+        }
         let (modified_ns, rest) = rest.split_first_chunk::<8>()?;
         let (version_bytes, rest) = rest.split_first_chunk::<8>()?;
         let (id, path) = str::from_utf8(rest).ok()?.split_once('/')?;
@@ -62,10 +69,11 @@ impl Locator {
         Some(Self {
             bucket: bucket.to_owned(),
             key: key.to_owned(),
+            is_tiered: first & TIERED != 0,
             id: id.to_owned(),
             modified_ns: u64::from_be_bytes(*modified_ns),
             version_bytes: u64::from_be_bytes(*version_bytes),
-            format: *format,
+            format,
         })
     }
 

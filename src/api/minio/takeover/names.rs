@@ -2,6 +2,7 @@
 //!
 //! Invariant: each version that MinIO has is imported, perhaps as left out, or its key is recorded as unnamed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,6 +17,7 @@ use onggi_minio_data::{Key, MinioData, State, UnparsedKey, Version};
 use onggi_services::external::{BucketSpace, ImportEncryption, ImportResult, NewObject, NewVersion};
 use onggi_services::{ErrorKind, Services};
 use onggi_tasks::spawn_blocking;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::takeover::description::{Describer, placeholder};
@@ -26,6 +28,8 @@ const BATCH_KEYS: usize = 128;
 const BATCHES_MAX: usize = 16;
 /// A batch is committed in steps of about this many versions, which limits the memory for keys with many versions.
 const STEP_VERSIONS: usize = 1000;
+/// The most folders on tiers that the report names for one bucket. MinIO uses one on each tier.
+const TIER_FOLDERS_MAX: usize = 100;
 const SUSPENDED: &str = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
 
 pub(super) struct Names<'a> {
@@ -45,6 +49,8 @@ struct Pass<'a> {
     describer: Arc<Describer>,
     suspension: OnceCell<()>,
     has_all_versions: AtomicBool,
+    /// The tiers and folders that the report has named.
+    tier_folders: Mutex<BTreeSet<(String, String)>>,
 }
 
 /// The versions of some keys, and what the report must say about them.
@@ -54,6 +60,7 @@ struct Step {
     notes: Vec<(String, String)>,
     /// The keys of which a version is not known well enough.
     unnamed: Vec<String>,
+    tier_folders: BTreeSet<(String, String)>,
 }
 
 impl NameImport for Names<'_> {
@@ -70,6 +77,7 @@ impl NameImport for Names<'_> {
                 describer: Arc::new(describer),
                 suspension: OnceCell::new(),
                 has_all_versions: AtomicBool::new(true),
+                tier_folders: Mutex::default(),
             };
             pass.run().await?;
             *self.run.walked_bucket.lock() = bucket.name.to_owned();
@@ -124,7 +132,8 @@ impl Pass<'_> {
     }
 
     async fn commit(&self, step: Step) -> Result<()> {
-        let Step { versions, notes, unnamed } = step;
+        let Step { versions, notes, unnamed, tier_folders } = step;
+        tier_folders.iter().for_each(|place| self.name_tier_folder(place));
         notes.iter().for_each(|(subject, note)| self.report.note(subject, note));
         unnamed.iter().for_each(|key| self.mark_unnamed(key));
         let needs_versioning = |version: &NewVersion| version.origin.id != OriginId::Null || version.object.is_none();
@@ -183,6 +192,18 @@ impl Pass<'_> {
         });
     }
 
+    fn name_tier_folder(&self, place: &(String, String)) {
+        let mut named = self.tier_folders.lock();
+        if named.len() < TIER_FOLDERS_MAX && named.insert(place.clone()) {
+            let (tier, folder) = place;
+            let note = format!(
+                "MinIO's objects on the tier {tier} are in the folder {folder}/ below its prefix. Onggi copies them and \
+                 never deletes them: delete that folder only after `onggi admin remove-minio-files` has removed all files"
+            );
+            self.report.note(self.bucket.name, &note);
+        }
+    }
+
     /// Records that the store lacks the date, the tags or the lock of a version, on which lifecycle rules rely.
     fn mark_unnamed(&self, key: &str) {
         self.names.run.unnamed.lock().add_key(self.bucket.name, key);
@@ -211,6 +232,11 @@ impl Step {
         for (version, origin) in versions.iter().zip(onggi_import::origins(&versions, began_ms)) {
             let mut notes = Vec::new();
             let object = describer.describe(&name, version, &mut notes);
+            if let Some(tiered) = version.object().ok().and_then(|object| object.tiered.as_ref())
+                && let Some(folder) = tiered.folder()
+            {
+                self.tier_folders.insert((tiered.tier.clone(), folder.to_owned()));
+            }
             let is_doubtful_marker = version.is_marker() && !matches!(version.state, State::Marker);
             if is_doubtful_marker {
                 notes.push("this delete marker is on too few disks to be certain");

@@ -81,6 +81,9 @@ pub struct Record {
     /// The number of disks that had been removed from the cluster when the freeing last looked.
     #[serde(default)]
     pub removed_disks: usize,
+    /// MinIO's tiers that have become remotes.
+    #[serde(default)]
+    pub tiers: BTreeSet<String>,
 }
 
 /// The bodies that only MinIO's files have.

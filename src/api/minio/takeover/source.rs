@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use onggi_cluster::ThisHost;
 use onggi_cluster::data::{ExternalFault, ExternalSource, ExternalStream, ReadPurpose};
-use onggi_minio_data::{DiskPath, MinioData, ReadError, Secrets, Stream, Version};
+use onggi_minio_data::{DiskPath, MinioData, ReadError, Secrets, Stream, TierReader, Version};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::takeover::locator::Locator;
 use crate::takeover::record::Trace;
 use crate::takeover::remote_files::HostDisks;
+use crate::takeover::tiers::TierRemotes;
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files};
 
 const BLOCK_BYTES: u64 = 1 << 20;
@@ -53,6 +54,9 @@ struct Shared {
     /// The keys that were read last, the oldest first.
     cache: Mutex<VecDeque<CachedKey>>,
     readers: Arc<Semaphore>,
+    /// Transitioned versions have threads of their own, so that a tier that hangs holds up no other read.
+    tier_readers: Arc<Semaphore>,
+    tiers: TierRemotes,
     pace: Mutex<Option<Pace>>,
 }
 
@@ -96,8 +100,14 @@ impl MinioSource {
             local_data: Mutex::default(),
             cache: Mutex::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
+            tier_readers: Arc::new(Semaphore::new(READERS_MAX)),
+            tiers: TierRemotes::new(),
             pace: Mutex::default(),
         }))
+    }
+
+    pub(super) fn tiers(&self) -> &TierRemotes {
+        &self.0.tiers
     }
 
     /// Limits the copier's reads. The second rate applies while `host` serves clients.
@@ -149,13 +159,19 @@ impl Reading {
             Some(disks) if self.opened.is_none() => Some(disks.data().await.map_err(unavailable)?),
             _ => None,
         };
-        let permit = source.0.readers.clone().acquire_owned().await.map_err(unavailable)?;
+        let readers = if self.locator.is_tiered { &source.0.tier_readers } else { &source.0.readers };
+        let tiers = source.tiers().reader(None);
+        let permit = readers.clone().acquire_owned().await.map_err(unavailable)?;
         let read = move || {
             let _held = permit;
-            match self.read_block(data_of_hosts, bytes) {
+            match self.read_block(data_of_hosts, tiers, bytes) {
                 Ok(block) => Ok(Some((block, self))),
                 // A disk that is not mounted is no evidence against the body.
                 Err(_) if source.0.lacks_files() => Err(unavailable(FILES_MISSING)),
+                // The cause may name the address of the tier, which only the operator may learn.
+                Err(ExternalFault::Unavailable(_)) if self.locator.is_tiered && purpose == ReadPurpose::Serve => {
+                    Err(unavailable("its tier cannot be read at present"))
+                }
                 Err(fault) => {
                     // The next read looks for disks that were missing.
                     *source.0.local_data.lock() = None;
@@ -168,10 +184,15 @@ impl Reading {
     }
 
     /// Reads the next `bytes`. This function blocks.
-    fn read_block(&mut self, data_of_hosts: Option<MinioData>, bytes: u64) -> Result<Bytes, ExternalFault> {
+    fn read_block(
+        &mut self,
+        data_of_hosts: Option<MinioData>,
+        tiers: Arc<dyn TierReader>,
+        bytes: u64,
+    ) -> Result<Bytes, ExternalFault> {
         let mut opened = match self.opened.take() {
             Some(opened) => opened,
-            None => self.open(data_of_hosts)?,
+            None => self.open(data_of_hosts, tiers)?,
         };
         let mut block = vec![0; bytes as usize];
         let read = opened.stream.read_exact(&mut block);
@@ -191,12 +212,13 @@ impl Reading {
         Ok(block.into())
     }
 
-    fn open(&self, data_of_hosts: Option<MinioData>) -> Result<Opened, ExternalFault> {
+    fn open(&self, data_of_hosts: Option<MinioData>, tiers: Arc<dyn TierReader>) -> Result<Opened, ExternalFault> {
         let shared = &self.source.0;
         let data = match data_of_hosts {
             Some(data) => data,
             None => shared.local_data()?,
         };
+        let data = data.with_tiers(tiers);
         let versions = shared.versions(&data, &self.locator)?;
         let version = self.locator.find(&versions).ok_or_else(|| ExternalFault::Unreadable(CHANGED.to_owned()))?;
         let stream = self.locator.read(version, self.rest.clone());
