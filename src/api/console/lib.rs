@@ -16,7 +16,7 @@ use http::{HeaderMap, Uri};
 use onggi_web_middleware::routes::get;
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 23] = [
+const PAGES: [&str; 24] = [
     "/",
     "/drive",
     "/drive/",
@@ -38,6 +38,7 @@ const PAGES: [&str; 23] = [
     "/server",
     "/server/teams",
     "/server/cluster",
+    "/server/remotes",
     "/server/requests",
     "/s/{token}",
 ];

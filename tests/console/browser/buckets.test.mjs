@@ -276,7 +276,7 @@ test('lifecycle rules are a list, and an edit keeps what the form lacks', async 
   const card = ana.card('Lifecycle')
   await card.getByRole('button', { name: 'Add rule' }).click()
   await ana.clicks('Save')
-  await page.waitForSelector('text=Choose at least one thing to delete.')
+  await page.waitForSelector('text=Choose at least one thing to delete or move.')
   await page.getByLabel('Current versions').first().selectOption('days')
   await ana.checkAccessibility('a lifecycle rule')
   await saveRule({ Name: 'logs', Prefix: 'logs/', 'Days after the upload': '30' })

@@ -71,7 +71,7 @@ test('the pages for managing fit a phone, in the dark and in Korean', async () =
   const root = await browser.person({ ...phone, colorScheme: 'dark', locale: 'ko-KR' })
   const { page } = root
   await root.signIn(node, { name: 'root', password: rootPassword })
-  const pages = { overview: 'main li', server: 'main li', 'server/teams': 'main form', 'server/cluster': '[role=meter]', 'server/requests': 'main li', access: 'main form' }
+  const pages = { overview: 'main li', server: 'main li', 'server/teams': 'main form', 'server/cluster': '[role=meter]', 'server/remotes': 'main section + section', 'server/requests': 'main li', access: 'main form' }
   for (const [address, loaded] of Object.entries(pages)) {
     await page.goto(`${node.web}/${address}`)
     await page.waitForSelector(loaded)

@@ -35,6 +35,10 @@ export class Node {
     return node
   }
 
+  get s3() {
+    return `http://${this.#listen.s3}`
+  }
+
   takeIn({ name, password }) {
     const arguments_ = ['admin', '--endpoint', this.web, '--data-dir', this.#data, 'user', 'create', name, '--password-stdin']
     const made = spawnSync(process.env.ONGGI_BIN, arguments_, { env: environment(), input: password, encoding: 'utf8' })

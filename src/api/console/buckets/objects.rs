@@ -85,6 +85,7 @@ struct ObjectJson {
     #[schema(format = DateTime)]
     modified: String,
     media_type: String,
+    storage_class: String,
     tags: Vec<TagJson>,
     /// The ETag, the stored headers besides the media type, and the user's metadata, by their names in S3.
     headers: Vec<TagJson>,
@@ -124,6 +125,7 @@ impl ObjectJson {
         let given = object.as_ref().and_then(|object| object.headers.content_type.as_deref());
         Self {
             media_type: file_metadata::media_type(given, &key).to_owned(),
+            storage_class: record.options.storage_class.to_string(),
             headers: object.as_ref().map(header_list).unwrap_or_default(),
             key,
             version,

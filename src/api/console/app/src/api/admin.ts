@@ -17,6 +17,8 @@ export const usage = (name: string) => call<AdminSchema['Usage']>('GET', `${name
 export const totalUsage = () => call<AdminSchema['TotalUsage']>('GET', '/admin/v1/usage')
 export const setBucketQuota = (name: string, quota_bytes: number | null) =>
   call('PATCH', `/admin/v1/buckets/${encodeURIComponent(name)}`, { quota_bytes } satisfies AdminSchema['UpdateBucket'])
+export const setBucketClass = (name: string, storage_class: string) =>
+  call('POST', `/admin/v1/buckets/${encodeURIComponent(name)}/storage-class`, { storage_class } satisfies AdminSchema['SetBucketClass'])
 export const createUser = (user: NewUser) => call<User>('POST', '/admin/v1/users', user)
 export const updateUser = (name: string, change: UserChange) => call<User>('PATCH', named(name), change)
 export const deleteUser = (name: string, withFiles: boolean) => call('DELETE', `${named(name)}${withFiles ? '?with_files=true' : ''}`)

@@ -1,7 +1,7 @@
 // Maps the URL to a page. Only the URL stores which page is open.
 import { homeOf } from '../api/place'
 
-export type ServerTab = 'users' | 'teams' | 'cluster' | 'requests'
+export type ServerTab = 'users' | 'teams' | 'cluster' | 'remotes' | 'requests'
 
 /** `folder` is where the search was begun, and `isWithin` limits it to that. The other fields may be empty, too. */
 export interface Sought {
@@ -56,7 +56,7 @@ export function routeOf(pathname: string, search: string): Route {
     case 'overview':
       return { page: first }
     case 'server':
-      return { page: 'server', tab: rest[0] === 'teams' || rest[0] === 'cluster' || rest[0] === 'requests' ? rest[0] : 'users' }
+      return { page: 'server', tab: (['teams', 'cluster', 'remotes', 'requests'] as const).find((tab) => tab === rest[0]) ?? 'users' }
     case 'access': {
       const query = new URLSearchParams(search)
       const [user, group] = [query.get('user'), query.get('group')]

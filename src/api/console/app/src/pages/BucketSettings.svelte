@@ -4,11 +4,15 @@
   import { usage } from '../api/account'
   import * as admin from '../api/admin'
   import * as api from '../api/buckets'
+  import * as remotesApi from '../api/remotes'
   import { Asked } from '../app/asked.svelte'
   import { bucketAddress, router } from '../app/route.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import BucketClass from '../panels/BucketClass.svelte'
+  import BucketMirror from '../panels/BucketMirror.svelte'
   import BucketQuota from '../panels/BucketQuota.svelte'
+  import BucketSource from '../panels/BucketSource.svelte'
   import BucketTeams from '../panels/BucketTeams.svelte'
   import RuleCard from '../panels/RuleCard.svelte'
   import SettingCard from '../panels/SettingCard.svelte'
@@ -42,7 +46,12 @@
 
   const limited = new Asked(async () => (await admin.buckets()).find((one) => one.name === name) ?? null)
   const targets = new Asked(admin.targets)
-  if (untrack(() => isAdmin)) void Promise.all([limited.ask(), targets.ask()])
+  const remotes = new Asked(remotesApi.list)
+  const tiers = new Asked(remotesApi.tiers)
+  if (untrack(() => isAdmin)) void Promise.all([limited.ask(), targets.ask(), remotes.ask(), tiers.ask()])
+  const classes = $derived(tiers.value?.map((tier) => tier.class) ?? [])
+  /** A mirror is a replication rule, so that card is read again after each change of one. */
+  let mirrorChanges = $state(0)
 
   void load()
   function load() {
@@ -83,7 +92,7 @@
       >
         {#snippet children(values)}<label><input type="checkbox" bind:checked={values.kept} />{t('bucket_keep_versions')}</label>{/snippet}
       </SettingCard>
-      <RuleCard {bucket} setting="lifecycle" />
+      <RuleCard {bucket} setting="lifecycle" {classes} />
       <SettingCard
         {bucket}
         title={t('lock_title')}
@@ -112,6 +121,7 @@
         title={t('copies_title')}
         text={t('copies_text')}
         form={settings.copies}
+        revision={mirrorChanges}
         barrier={bucket.object_lock ? t('copies_of_locked') : keepsVersions ? '' : t('copies_need_versions')}
       >
         {#snippet children(values)}
@@ -164,6 +174,19 @@
         <Card title={t('bucket_quota')}>
           <Waiting answer={limited} />
           {#if limited.value}<BucketQuota bucket={limited.value} changed={limited.ask} />{/if}
+        </Card>
+      {/if}
+      {#if isAdmin && !ofDrive}
+        <Card title={t('storage_class')}>
+          {#if limited.value}<BucketClass bucket={limited.value} {classes} changed={limited.ask} />{/if}
+        </Card>
+        <Card title={t('mirror_title')}>
+          <Waiting answer={remotes} />
+          {#if remotes.value}<BucketMirror bucket={name} remotes={remotes.value} changed={() => mirrorChanges++} />{/if}
+        </Card>
+        <Card title={t('source_title')}>
+          <Waiting answer={remotes} />
+          {#if remotes.value}<BucketSource bucket={name} remotes={remotes.value} />{/if}
         </Card>
       {/if}
       <Card title={t('bucket_delete')}>

@@ -8,6 +8,7 @@
   import { safetyOf, troublesOf } from '../server/health'
   import Mail from '../server/Mail.svelte'
   import RateLimits from '../server/RateLimits.svelte'
+  import Remotes from '../server/Remotes.svelte'
   import Requests from '../server/Requests.svelte'
   import Spaces from '../server/Spaces.svelte'
   import Targets from '../server/Targets.svelte'
@@ -23,6 +24,7 @@
     ['users', '/server'],
     ['teams', '/server/teams'],
     ['cluster', '/server/cluster'],
+    ['remotes', '/server/remotes'],
     ['requests', '/server/requests'],
   ] as const
 
@@ -45,6 +47,8 @@
   {:else if tab === 'teams'}
     <Teams />
     <Spaces />
+  {:else if tab === 'remotes'}
+    <Remotes />
   {:else if tab === 'requests'}
     <Requests />
   {:else}

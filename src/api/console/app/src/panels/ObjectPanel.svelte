@@ -54,6 +54,7 @@
   const details = $derived<[string, string][]>([
     [t('object_address'), `s3://${bucket}/${key}`],
     ...(head.version === 'null' ? [] : [[t('object_version'), head.version] as [string, string]]),
+    ...(head.deleted ? [] : [[t('storage_class'), head.storage_class] as [string, string]]),
     ...head.headers.map(({ name, value }): [string, string] => [name, value]),
   ])
 

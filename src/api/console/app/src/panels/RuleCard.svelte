@@ -1,14 +1,18 @@
 <!-- The card of a bucket's Lifecycle or CORS rules, with the fields of one rule. -->
 <script lang="ts">
   import type { Bucket } from '../api/buckets'
+  import Button from '../ui/Button.svelte'
   import Choice from '../ui/Choice.svelte'
   import Field from '../ui/Field.svelte'
+  import IconButton from '../ui/IconButton.svelte'
   import { t } from '../words/words'
+  import ClassField from './ClassField.svelte'
   import { cors, corsMethods, lifecycle } from './rules'
   import SettingCard from './SettingCard.svelte'
   import { asCount, asTyped } from './settings'
 
-  const { bucket, setting }: { bucket: Bucket; setting: 'lifecycle' | 'cors' } = $props()
+  /** `classes` are the storage classes that have a tier, as far as the user may know them. */
+  const { bucket, setting, classes = [] }: { bucket: Bucket; setting: 'lifecycle' | 'cors'; classes?: string[] } = $props()
   const expiries = (['never', 'days', 'date', 'markers'] as const).map((name) => [name, t(`expiry_${name}`)] as const)
 </script>
 
@@ -31,6 +35,23 @@
       <div class="fields">
         <Field label={t('expiry_old_days')} {...asCount} bind:value={rule.oldDays} />
         {#if rule.oldDays && !rule.isFirstForm}<Field label={t('expiry_old_kept')} {...asCount} bind:value={rule.oldKept} />{/if}
+      </div>
+      {#each rule.moves as move, index (move)}
+        <div class="fields move">
+          {#if move.date}
+            <Field label={t('move_date')} type="date" required bind:value={() => move.date, (date) => (move.date = date || move.date)} />
+          {:else}
+            <Field label={t(move.isNoncurrent ? 'move_old_days' : 'move_days')} {...asCount} pattern="[0-9]+" required bind:value={move.days} />
+          {/if}
+          <ClassField label={t('move_class')} configured={classes} bind:value={move.storageClass} />
+          <IconButton icon="trash" label={t('move_delete')} onclick={() => rule.moves.splice(index, 1)} />
+        </div>
+      {/each}
+      <div class="adders">
+        {#each bucket.versioning === 'never' ? [false] : [false, true] as isNoncurrent (isNoncurrent)}
+          {@const add = () => rule.moves.push({ isNoncurrent, days: '', date: '', kept: '', storageClass: classes[0] ?? '' })}
+          <Button onclick={add}>{t(isNoncurrent ? 'move_add_old' : 'move_add')}</Button>
+        {/each}
       </div>
       <!-- S3 refuses this beside a tag or a size, which uploads do not have. -->
       {#if rule.conditions.length === 0}<Field label={t('expiry_uploads')} {...asCount} bind:value={rule.uploadDays} />{/if}
@@ -62,6 +83,17 @@
 {/if}
 
 <style>
+  .fields.move > :global(.field) {
+    flex-basis: 9rem;
+  }
+  .fields.move > :global(button) {
+    flex: none;
+  }
+  .adders {
+    display: flex;
+    flex-wrap: wrap;
+    gap: var(--gap-2);
+  }
   fieldset {
     display: flex;
     flex-wrap: wrap;

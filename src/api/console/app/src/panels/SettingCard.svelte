@@ -21,11 +21,13 @@
     form: Form<T> | Rules<T>
     /** Why the setting cannot be changed, if that is so. */
     barrier?: string
+    /** The setting is read again when this number changes. */
+    revision?: number
     changed?: () => unknown
     /** The fields of the form, or of one rule. */
     children: Snippet<[T]>
   }
-  const { bucket, title, text, form, barrier = '', changed, children }: Props = $props()
+  const { bucket, title, text, form, barrier = '', revision = 0, changed, children }: Props = $props()
 
   /** `null` until the first answer. */
   let document = $state<string | null>(null)
@@ -37,7 +39,7 @@
   const now = $derived(document === null ? undefined : stateOf(form.setting, document, bucket))
   $effect(() => void (listed.isOn = now?.isOn))
 
-  void load()
+  $effect(() => void (revision, untrack(load)))
   async function load() {
     await attempt(async () => {
       const found = await api.setting(bucket.name, form.setting)

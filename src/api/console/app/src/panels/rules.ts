@@ -38,6 +38,15 @@ export function withRule<T>(kind: Rules<T>, document: string, old?: XmlNode, nex
   return rules.length > 0 ? written(branch(kind.root, ...rules)) : ''
 }
 
+/** A transition. `date` stands for `days` if another tool has set it, and only noncurrent versions have `kept`. */
+export interface Move {
+  isNoncurrent: boolean
+  days: string
+  date: string
+  kept: string
+  storageClass: string
+}
+
 /** Days and counts are texts, which are empty for none. */
 export interface LifecycleRule {
   id: string
@@ -49,14 +58,35 @@ export interface LifecycleRule {
   oldDays: string
   oldKept: string
   uploadDays: string
+  moves: Move[]
   /** Not changed by the form: the other conditions in words, and whether the rule has S3's first form, without `Filter`. */
   conditions: string[]
   isFirstForm: boolean
 }
 
 const OLD = 'NoncurrentVersionExpiration'
+const OLD_MOVE = 'NoncurrentVersionTransition'
 const UPLOADS = 'AbortIncompleteMultipartUpload'
 const criteriaOf = (rule: XmlNode) => find(rule, 'Filter', 'And') ?? find(rule, 'Filter') ?? rule
+
+const readMove = (move: XmlNode): Move => ({
+  isNoncurrent: move.name === OLD_MOVE,
+  days: value(move, 'Days') || value(move, 'NoncurrentDays'),
+  date: value(move, 'Date').slice(0, 10),
+  kept: value(move, 'NewerNoncurrentVersions'),
+  storageClass: value(move, 'StorageClass'),
+})
+
+function writeMove({ isNoncurrent, days, date, kept, storageClass }: Move): XmlNode {
+  const target = leaf('StorageClass', storageClass)
+  if (isNoncurrent) return withValues(branch(OLD_MOVE, leaf('NoncurrentDays', days), target), 'NewerNoncurrentVersions', kept)
+  return branch('Transition', date ? leaf('Date', `${date}T00:00:00Z`) : leaf('Days', days), target)
+}
+
+function describeMove({ isNoncurrent, days, date, kept, storageClass: name }: Move): string {
+  const does = t(isNoncurrent ? 'rule_moves_old' : date ? 'rule_moves_date' : 'rule_moves', { count: Number(days), date, name })
+  return kept ? `${does} ${t('rule_does_keep', { count: Number(kept) })}` : does
+}
 
 function readLifecycle(rule: XmlNode): LifecycleRule {
   const criteria = criteriaOf(rule)
@@ -72,6 +102,7 @@ function readLifecycle(rule: XmlNode): LifecycleRule {
     oldDays: value(rule, OLD, 'NoncurrentDays'),
     oldKept: value(rule, OLD, 'NewerNoncurrentVersions'),
     uploadDays: value(rule, UPLOADS, 'DaysAfterInitiation'),
+    moves: [...all(rule, 'Transition'), ...all(rule, OLD_MOVE)].map(readMove),
     conditions: [
       ...all(criteria, 'Tag').map((tag) => t('rule_tag', { name: value(tag, 'Key'), value: value(tag, 'Value') })),
       ...values(criteria, 'ObjectSizeGreaterThan').map((size) => t('rule_larger', { size: bytes(Number(size)) })),
@@ -112,14 +143,19 @@ export const lifecycle: Rules<LifecycleRule> = {
       rule = replaced(rule, OLD, oldDays ? [withValues(branch(OLD, leaf('NoncurrentDays', oldDays)), 'NewerNoncurrentVersions', oldKept)] : [])
     }
     if (isChanged('uploadDays')) rule = replaced(rule, UPLOADS, uploadDays ? [branch(UPLOADS, leaf('DaysAfterInitiation', uploadDays))] : [])
+    if (isChanged('moves')) {
+      const moves = typed.moves.map(writeMove)
+      for (const name of ['Transition', OLD_MOVE]) rule = replaced(rule, name, moves.filter((move) => move.name === name))
+    }
     return rule
   },
-  problem: ({ expiry, oldDays, uploadDays }) => (expiry === 'never' && !oldDays && !uploadDays ? t('rule_no_action') : ''),
+  problem: ({ expiry, oldDays, uploadDays, moves }) => (expiry === 'never' && !oldDays && !uploadDays && moves.length === 0 ? t('rule_no_action') : ''),
   describe: (rule) => {
-    const { id, isEnabled, prefix, expiry, days, date, oldDays, oldKept, uploadDays, conditions } = readLifecycle(rule)
+    const { id, isEnabled, prefix, expiry, days, date, oldDays, oldKept, uploadDays, moves, conditions } = readLifecycle(rule)
     const scope = [...(prefix ? [t('rule_prefix', { prefix })] : []), ...conditions]
     const lines = [
       scope.length > 0 ? t('rule_only', { conditions: scope.join(', ') }) : t('rule_whole'),
+      ...moves.map(describeMove),
       expiry === 'never' ? '' : t(`rule_does_${expiry}`, { count: Number(days), date }),
       oldDays && t('rule_does_old', { count: Number(oldDays) }),
       oldKept && t('rule_does_keep', { count: Number(oldKept) }),

@@ -50,7 +50,7 @@ export function stateOf(setting: Setting, document: string, bucket: Bucket): Sta
     case 'encryption':
       return ofEncryption(root)
     case 'replication': {
-      const buckets = enabledRules(root).map((rule) => value(rule, 'Destination', 'Bucket').replace(/^arn:\w+:s3:([^:]*):[^:]*:(.*)$/, (_, region, name) => (region ? `${name} (${region})` : name)))
+      const buckets = enabledRules(root).map((rule) => value(rule, 'Destination', 'Bucket').replace('arn:onggi:remote:::', '').replace(/^arn:\w+:s3:([^:]*):[^:]*:(.*)$/, (_, region, name) => (region ? `${name} (${region})` : name)))
       return buckets.length > 0 ? on(t('now_replication', { names: listed(buckets) })) : off(t('now_replication_off'))
     }
     case 'notification': {

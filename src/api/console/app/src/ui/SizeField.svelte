@@ -5,9 +5,10 @@
   import Choice from './Choice.svelte'
   import Field from './Field.svelte'
 
-  let { label, bytes = $bindable() }: { label: string; bytes: number | null } = $props()
+  /** `unit` is offered while the field is empty. */
+  let { label, bytes = $bindable(), unit: usual = 'GB' }: { label: string; bytes: number | null; unit?: string } = $props()
   // Not updated afterwards, because this would change what the user is typing, for example `1.`.
-  const first = untrack(() => (bytes ? exactly(bytes) : { count: bytes, unit: 'GB' }))
+  const first = untrack(() => (bytes ? exactly(bytes) : { count: bytes, unit: usual }))
   const units = Object.keys(sizeUnits).filter((name) => /^[MGT]/.test(name) || name === first.unit)
   let count = first.count
   let unit = $state(first.unit)
