@@ -1,5 +1,6 @@
 """Fixtures of all suites: an endpoint over plain HTTP and one over TLS, a bucket for each test, client processes."""
 
+import functools
 import itertools
 import os
 import re
@@ -16,6 +17,7 @@ from drive_user import sign_up
 from endpoint import Endpoint
 from ldap_servers import Slapd
 from minio_hosts import Hosts
+from other_stores import run_store
 from payload import build_tree
 from server import Server
 
@@ -148,6 +150,13 @@ def hosts(tmp_path):
 def stack():
     with ExitStack() as stack:
         yield stack
+
+
+@pytest.fixture(scope="module")
+def other_store(tmp_path_factory):
+    """Returns a function that gives the endpoint of MinIO, SeaweedFS or Garage, and starts the store at its first use."""
+    with ExitStack() as stack:
+        yield functools.cache(lambda name: stack.enter_context(run_store(name, tmp_path_factory.mktemp(name))))
 
 
 @pytest.fixture

@@ -1,0 +1,248 @@
+"""A bucket that is mirrored to MinIO, SeaweedFS and Garage, over a link that fails."""
+
+import gzip
+import itertools
+from collections import Counter
+from dataclasses import dataclass
+
+import pytest
+
+from faulty_proxy import UNRELIABLE, Fault
+from other_stores import STORES
+from payload import MIB, payload
+from remotes import HEADERS, PREFIX, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
+from server import Server
+from test_named_keys import start
+from test_replication import wait_until
+
+
+@dataclass
+class Mirror:
+    server: Server
+    here: Place
+    remote: Remote
+
+    def begin(self, *options):
+        admin(self.server, "remote", "mirror", self.here.bucket, self.remote.name, *options)
+
+    def status(self):
+        outboxes = admin(self.server, "remote", "status")["outboxes"]
+        return next((outbox for outbox in outboxes if outbox["bucket"] == self.here.bucket), None)
+
+    def wait_until_sent(self):
+        def is_sent():
+            status = self.status()
+            return status["versions_behind"] == 0 and status["resync"] is None
+
+        wait_until("the mirror has no queue", is_sent)
+
+    def is_verified(self):
+        return try_admin(self.server, "remote", "verify", self.here.bucket).returncode == 0
+
+
+@pytest.fixture
+def new_mirror(stack, tmp_path, other_store):
+    server = start(stack, tmp_path / "onggi")
+    return lambda store: Mirror(server, Place.create(server.endpoint), Remote.add(stack, server, other_store(store)))
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_the_remote_gets_the_latest_of_everything_despite_faults_and_a_crash(new_mirror, store, tmp_path):
+    mirror = new_mirror(store)
+    here, there, proxy = mirror.here, mirror.remote.place, mirror.remote.proxy
+    bodies = sample_bodies()
+    here.put_all(bodies)
+    here.put("described", b"jar", **HEADERS, Tagging="team=kiln&a%2Bb=c%20d")
+    here.put("encrypted", bodies["text"], ServerSideEncryption="AES256")
+    here.put_in_parts("parts", payload(11 * MIB))
+    proxy.fail_randomly(0.2, (*UNRELIABLE, Fault.FLIP_REQUEST))
+    mirror.begin("--deletes")
+    for turn in range(6):
+        here.put_all({f"busy/{number}": payload(1000, turn * 10 + number) for number in range(5)})
+        here.delete(f"busy/{turn % 5}")
+        if turn == 3:
+            wait_until("something was sent", mirror.remote.changes)
+            mirror.server.restart()
+    here.s3.delete_objects(Bucket=here.bucket, Delete={"Objects": [{"Key": "a0"}, {"Key": "never there"}]})
+    here.s3.copy_object(**here.name("copy"), CopySource=here.name("described"))
+    mirror.wait_until_sent()
+    assert any(request.fault for request in proxy.requests)
+    proxy.heal()
+
+    rclone_check(here, there, count=len(bodies) + 7)
+    for key in ("described", "copy"):
+        head = there.head(key)
+        head["Metadata"] = {name.lower(): value for name, value in head["Metadata"].items() if not name.lower().startswith("onggi-")}
+        assert {name: head.get(name) for name in HEADERS} == HEADERS
+        assert here.head(key)["ReplicationStatus"] == "COMPLETED"
+    assert mirror.is_verified()
+    wait_until("no upload is left", lambda: not there.uploads())
+    assert_secret_is_nowhere(mirror.remote, tmp_path)
+
+    # Garage has no tags, which must not hold up the queue.
+    has_tags = store != "garage"
+    assert not has_tags or there.tags("described") == {"team": "kiln", "a+b": "c d"}
+    here.s3.delete_object_tagging(**here.name("described"))
+    packed = gzip.compress(bodies["text"])
+    here.put("packed", packed, ContentEncoding="gzip")
+    mirror.wait_until_sent()
+    assert not has_tags or there.tags("described") == {}
+    assert (there.head("packed")["ContentEncoding"], there.head("packed")["ContentLength"]) == ("gzip", len(packed))
+
+
+def test_an_older_request_never_lands_last(new_mirror):
+    mirrors = [new_mirror(store) for store in STORES]
+    for mirror in mirrors:
+        here, proxy = mirror.here, mirror.remote.proxy
+        mirror.begin("--deletes")
+        here.put("written again", b"old")
+        mirror.wait_until_sent()
+        proxy.holds_late_requests = True
+        faults = {"overwritten": Fault.LATE, "repeated": Fault.REPEAT, "deleted": Fault.LATE, "written again": Fault.LATE}
+        proxy.rule = lambda request, faults=faults: (
+            faults.pop(request.key.removeprefix(PREFIX), None) if request.method in ("PUT", "DELETE") else None
+        )
+        here.put_all(dict.fromkeys(["overwritten", "repeated", "deleted"], b"old"))
+        here.delete("written again")
+        wait_until("the old requests are on their way", lambda faults=faults: not faults)
+    for mirror in mirrors:
+        mirror.here.put_all(dict.fromkeys(["overwritten", "repeated", "written again"], b"new"))
+        mirror.here.delete("deleted")
+    for mirror in mirrors:
+        mirror.wait_until_sent()
+        mirror.remote.proxy.heal()
+    expected = {"overwritten": b"new", "repeated": b"new", "written again": b"new", "deleted": None}
+    for store, mirror in zip(STORES, mirrors, strict=True):
+        there = mirror.remote.place
+        wait_until(f"{store} has the latest", lambda there=there: {key: there.find(key) for key in expected} == expected)
+
+
+@pytest.mark.parametrize("store", ["minio", "seaweedfs"])
+def test_retries_add_no_versions_and_deleting_an_old_version_hides_nothing(new_mirror, store):
+    mirror = new_mirror(store)
+    here, there = mirror.here, mirror.remote.place
+    here.enable_versioning()
+    there.enable_versioning()
+    attempts = Counter()
+
+    def lose_first_response(request):
+        if request.method in ("GET", "HEAD") or "partNumber" in request.query or "uploads" in request.query:
+            return None
+        attempts[request.method, request.key] += 1
+        return Fault.DROP_AFTER if attempts[request.method, request.key] == 1 else None
+
+    def count_versions():
+        listed = there.s3.list_object_versions(Bucket=there.bucket)
+        return [Counter(entry["Key"].removeprefix(PREFIX) for entry in listed.get(kind, [])) for kind in ("Versions", "DeleteMarkers")]
+
+    old = here.put("kept", b"old")["VersionId"]
+    here.put_all({"kept": b"new", "large": payload(17 * MIB), "deleted": b"1", "reverted": b"old"})
+    mirror.remote.proxy.rule = lose_first_response
+    mirror.begin("--deletes")
+    mirror.wait_until_sent()
+    here.delete("kept", VersionId=old)
+    here.delete("deleted")
+    mistake = here.put("reverted", b"mistake")["VersionId"]
+    mirror.wait_until_sent()
+    here.delete("reverted", VersionId=mistake)
+    mirror.wait_until_sent()
+    admin(mirror.server, "remote", "resync", here.bucket)
+    mirror.wait_until_sent()
+    assert count_versions() == [{"kept": 1, "large": 1, "deleted": 1, "reverted": 3}, {"deleted": 1}]
+    rclone_check(here, there, count=3)
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_large_object_resumes_after_a_crash(new_mirror, store):
+    mirror = new_mirror(store)
+    remote = mirror.remote
+    mirror.here.put("large", payload(33 * MIB))
+    parts = itertools.count()
+    remote.proxy.rule = lambda request: Fault.HOLD_BEFORE if "partNumber" in request.query and next(parts) >= 2 else None
+    mirror.begin()
+    wait_until("two parts have arrived", lambda: sum(request.status == 200 for request in remote.requests("PUT", "large")) == 2)
+    mirror.server.process.kill()
+    remote.proxy.go_down()
+    remote.proxy.heal()
+    mirror.server.restart()
+    mirror.wait_until_sent()
+    assert sum(request.body_bytes for request in remote.requests("PUT", "large") if request.status) < 34 * MIB
+    rclone_check(mirror.here, remote.place, count=1)
+    assert not remote.place.uploads()
+
+
+def test_a_remote_that_refuses_blocks_no_client_and_loses_nothing(new_mirror):
+    faults = [None, Fault.FULL, Fault.THROTTLE, Fault.DENY, Fault.HOLD_BEFORE]
+    mirrors = [new_mirror("minio") for _ in faults]
+    bodies = {str(number): payload(1000, number) for number in range(20)}
+    for mirror, fault in zip(mirrors, faults, strict=True):
+        mirror.begin()
+        mirror.remote.proxy.rule = lambda request, fault=fault: fault
+        if fault is None:
+            mirror.remote.proxy.go_down()
+        mirror.here.put_all(bodies)
+    for mirror, fault in zip(mirrors, faults, strict=True):
+        wait_until(f"the status shows {fault}", lambda mirror=mirror, fault=fault: fault is Fault.HOLD_BEFORE or mirror.status()["refusal"])
+        assert mirror.status()["versions_behind"] == len(bodies)
+        assert mirror.here.head("0")["ReplicationStatus"] == "PENDING"
+    assert not mirrors[0].is_verified()
+
+    # A rule can be removed while its queue waits.
+    removed = mirrors.pop(1)
+    removed.here.s3.delete_bucket_replication(Bucket=removed.here.bucket)
+    wait_until("the queue is gone", lambda: removed.status() is None)
+    for mirror in mirrors:
+        mirror.remote.proxy.heal()
+    for mirror in mirrors:
+        mirror.wait_until_sent()
+        rclone_check(mirror.here, mirror.remote.place, count=len(bodies))
+    assert removed.remote.place.list_keys() == []
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_verify_finds_what_resync_mends_and_deletes_follow_only_by_rule(new_mirror, store):
+    mirror = new_mirror(store)
+    here, there = mirror.here, mirror.remote.place
+    here.put_all(dict.fromkeys(["a-b", "a/b", "a0", "deleted"], b"right"))
+    mirror.begin()
+    mirror.wait_until_sent()
+    assert mirror.is_verified()
+    for damage in (lambda: there.delete("a/b"), lambda: there.put("a-b", b"wrong")):
+        damage()
+        assert not mirror.is_verified()
+        admin(mirror.server, "remote", "resync", here.bucket)
+        mirror.wait_until_sent()
+        rclone_check(here, there, count=4)
+    here.delete("deleted")
+    here.put("later", b"1")
+    admin(mirror.server, "remote", "resync", here.bucket)
+    mirror.wait_until_sent()
+    assert (there.find("later"), there.find("deleted")) == (b"1", b"right")
+
+
+def test_keys_that_a_store_rewrites_harm_no_other_object(new_mirror):
+    """SeaweedFS takes keys for paths, and MinIO refuses some. Such a key may fail, but must not be reported as copied."""
+    odd = ["../outside", "x/../a/b", "./a/b", "a//b", "a\\b", "/a/b", "n" * 300]
+    mirrors = [new_mirror(store) for store in STORES]
+    for mirror in mirrors:
+        mirror.remote.place.s3.put_object(Bucket=mirror.remote.place.bucket, Key="outside", Body=b"not Onggi's")
+        mirror.begin("--deletes")
+        mirror.here.put("a/b", b"ordinary")
+        mirror.wait_until_sent()
+        mirror.here.put_all({key: key.encode() for key in odd})
+
+    def assert_unharmed(there):
+        assert there.find("a/b") == b"ordinary"
+        assert there.s3.get_object(Bucket=there.bucket, Key="outside")["Body"].read() == b"not Onggi's"
+
+    for mirror in mirrors:
+        mirror.wait_until_sent()
+        assert_unharmed(mirror.remote.place)
+        copied = {key for key in odd if mirror.here.head(key)["ReplicationStatus"] != "FAILED"}
+        assert copied <= set(mirror.remote.place.list_keys())
+    for mirror in mirrors:
+        for key in odd:
+            mirror.here.delete(key)
+    for mirror in mirrors:
+        mirror.wait_until_sent()
+        assert_unharmed(mirror.remote.place)
