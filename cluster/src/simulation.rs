@@ -25,6 +25,7 @@ mod node_logs;
 mod outages;
 mod scale;
 mod seeded_random;
+mod tiers;
 mod topologies;
 mod world;
 mod wrong_clocks;
@@ -52,6 +53,7 @@ use self::failing_disks::DiskFaults;
 use self::faults::{AllowedFaults, inject_faults, shrink};
 use self::node::Up;
 use self::scale::Machines;
+use self::tiers::TieredVersions;
 use self::topologies::{TOPOLOGIES, Topology};
 use self::world::World;
 use self::wrong_clocks::LockedVersions;
@@ -262,6 +264,8 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     // A disk that flips bits may lose its last known time, which the other disks of a real host would have.
     let has_wrong_clocks = scenario.allowed.clocks && scenario.disk_faults.is_none() && seed % 3 == 2;
     let mut locked = if has_wrong_clocks { Some(LockedVersions::prepare(world).await) } else { None };
+    let tiered = if tiers::has_tier(seed, scenario) { Some(TieredVersions::prepare(world).await) } else { None };
+    let tiered = tiered.map(|tiered| tokio::spawn(tiered.run(stop.clone())));
     let mut clients: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(client(number).run(stop.clone()))).collect();
     if scenario.allowed.ranges {
         clients.push(tokio::spawn(client(CLIENTS + 2).rename_and_copy(stop.clone())));
@@ -311,6 +315,8 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     for client in clients {
         resume_if_panicked(client.await);
     }
+    let tiered = OptionFuture::from(tiered).await;
+    let tiered = tiered.map(|ended| ended.unwrap_or_else(|error| resume_unwind(error.into_panic())));
     invariants::converge(world).await;
     if let Some(locked) = locked {
         locked.check().await;
@@ -318,6 +324,11 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     for (_, up) in world.up() {
         client(CLIENTS).read_all(&up, Duration::ZERO).await;
         client(CLIENTS).read_divided_buckets(&up).await;
+    }
+    if let Some(tiered) = tiered {
+        tiered.check().await;
+        let (_, up) = world.up().swap_remove(0);
+        client(CLIENTS).read_all(&up, Duration::ZERO).await;
     }
     if scenario.disk_faults.is_some() {
         failing_disks::check_nothing_is_damaged(world).await;
@@ -422,7 +433,7 @@ fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
         }
     };
     let next = AtomicUsize::new(0);
-    let missed = Mutex::new(BTreeSet::from(key_ranges::MILESTONES));
+    let missed = Mutex::new(BTreeSet::from_iter(key_ranges::MILESTONES.into_iter().chain(tiers::MILESTONES)));
     let processors = available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
         for _ in 0..processors {

@@ -28,6 +28,7 @@ use super::bodies;
 use super::checker::{Action, Condition, History, Keeps, Operation, Reply, Value};
 use super::invariants::durable_bytes;
 use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX, Up};
+use super::tiers;
 use super::world::{Owner, World};
 use crate::client::ranges::{BucketRef, InRange};
 use crate::cluster::Cluster;
@@ -36,9 +37,10 @@ use crate::id::{NodeId, OwnerKey, UploadId, VersionId};
 use crate::metadata::bucket::BucketRecord;
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
+use crate::metadata::notification::EventKind;
 use crate::metadata::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::{self, Content, ETag, ObjectHeaders, ObjectRecord, VersionKind, VersionOptions};
+use crate::metadata::object::{self, Content, ETag, ObjectHeaders, ObjectRecord, VersionKind};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
@@ -233,7 +235,8 @@ impl Client {
             quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
             ..put_object(range.bucket, key)
         };
-        let written = written(action, commit(up, range, OwnerChange::put_object(put)).await);
+        let change = OwnerChange::PutObject { options: tiers::options_for(up, value), event: EventKind::Put, put };
+        let written = written(action, commit(up, range, change).await);
         if matches!(written, Some((_, Reply::Done))) {
             self.check_durable(range.owner, value);
         }
@@ -252,7 +255,7 @@ impl Client {
         let range = self.choose_range(up, owner, key).await?;
         let upload = UploadId(self.rng.random());
         let create = OwnerChange::CreateUpload {
-            options: VersionOptions::default(),
+            options: tiers::options_for(up, value),
             is_encrypted: false,
             initiator: None,
             bucket: range.bucket,

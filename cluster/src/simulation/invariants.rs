@@ -12,6 +12,7 @@ mod replicas;
 mod states;
 mod stored_records;
 mod survivable;
+mod tiered_bytes;
 mod zones;
 
 use std::time::Duration;
@@ -64,7 +65,8 @@ pub async fn converge(world: &World) {
         world.decommission_removed();
         let unsettled = replicas::unsettled(world).or_else(|| states::unequal(world));
         let unsettled = unsettled.or_else(|| states::outdated_placement(world));
-        let problem = match unsettled.or_else(|| key_ranges::unsettled(world)) {
+        let unsettled = unsettled.or_else(|| key_ranges::unsettled(world));
+        let problem = match unsettled.or_else(|| tiered_bytes::unsettled(world)) {
             Some(problem) => Some(problem),
             None => referenced_bytes::unsettled(world).await,
         };

@@ -31,7 +31,7 @@ use crate::peer::{AddressBook, HostFence};
 use crate::raft::RaftOptions;
 
 const DATA_DIR: &str = "/drive";
-const CLUSTER: ClusterId = [0xC1; 16];
+pub const CLUSTER: ClusterId = [0xC1; 16];
 const KEY: MasterKey = MasterKey([7; 32]);
 pub const CHUNK_BYTES: u32 = 64 * 1024;
 pub const SHARD_BYTES_MIN: u64 = 512;

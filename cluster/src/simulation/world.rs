@@ -33,6 +33,7 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::raft::GroupStatus;
+use crate::remote::memory::MemoryRemote;
 use crate::testing::{initialize, new_node, unique_bytes};
 
 /// Time until a node that could not start tries again.
@@ -56,6 +57,7 @@ struct WorldState {
     started_at: Instant,
     scenario: Scenario,
     network: Network,
+    remote: MemoryRemote,
     rng: Mutex<StdRng>,
     nodes: Mutex<BTreeMap<NodeId, Node>>,
     /// Nodes whose drain was ever requested. A request with an unknown outcome may take effect at any time.
@@ -114,6 +116,7 @@ impl World {
                 started_at: Instant::now(),
                 scenario,
                 network,
+                remote: MemoryRemote::new(seed),
                 rng: Mutex::new(StdRng::seed_from_u64(seed)),
                 nodes: Mutex::default(),
                 drained: Mutex::default(),
@@ -188,6 +191,10 @@ impl World {
 
     pub fn network(&self) -> &Network {
         &self.inner.network
+    }
+
+    pub fn remote(&self) -> &MemoryRemote {
+        &self.inner.remote
     }
 
     pub fn owners(&self) -> Vec<Owner> {
@@ -291,6 +298,7 @@ impl World {
             return;
         }
         host.note_recovered(id);
+        host.remote_clients().set_connector(Arc::new(self.inner.remote.clone()));
         node.host = host.clone();
         node.starts += 1;
         let start = node.starts;

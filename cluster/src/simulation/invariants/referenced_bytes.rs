@@ -10,25 +10,32 @@ use crate::data::{BlobLayout, ReplicaSet, Walk};
 use crate::id::{BlobId, GroupId, NodeId};
 use crate::metadata::contents::ReferencingRecord;
 use crate::metadata::object::{Compression, Content};
+use crate::metadata::tier::TierId;
 use crate::simulation::node::Up;
 use crate::simulation::world::World;
 
 type Blobs = BTreeMap<BlobId, BlobLayout>;
 
-/// Returns the blobs that this node's records of a group reference. Returns `None` if the records cannot be read at the
-/// moment, or do not match the map.
+/// Returns the blobs on disks that this node's records of a group reference. Returns `None` if the records cannot be
+/// read at the moment, or do not match the map.
 pub fn referenced_in(up: &Up, group: GroupId) -> Option<Blobs> {
     let view = up.cluster.groups().find(group)?.local_view().ok()?;
     let owners: Vec<_> = up.cluster.placement().map.ranges_of(group).collect();
     let mut walk = Walk::new(view, &owners);
     let mut referenced = BTreeMap::new();
     while let Some(page) = walk.next_page().ok()? {
-        referenced.extend(page.into_iter().map(|layout| (layout.blob, layout)));
+        referenced
+            .extend(page.into_iter().filter(|layout| is_on_disks(layout.blob)).map(|layout| (layout.blob, layout)));
     }
     Some(referenced)
 }
 
-/// Returns the blobs that the messages between key ranges reference, in this node's records of a group.
+/// `tiered_bytes` checks the other blobs.
+fn is_on_disks(blob: BlobId) -> bool {
+    TierId::from_remote_blob(blob).is_none()
+}
+
+/// Returns the blobs on disks that the messages between key ranges reference, in this node's records of a group.
 pub fn carried_in(up: &Up, group: GroupId) -> Option<Blobs> {
     let records = records_of(up, group)?;
     let mut carried = BTreeMap::new();
@@ -36,7 +43,9 @@ pub fn carried_in(up: &Up, group: GroupId) -> Option<Blobs> {
         let mut record = ReferencingRecord::read(key, value).expect("decodes");
         let Some(message @ ReferencingRecord::Message(_)) = &mut record else { continue };
         for (content, bytes) in message.contents() {
-            if let Content::Blob { blob, chunk_bytes, compression, .. } = *content {
+            if let Content::Blob { blob, chunk_bytes, compression, .. } = *content
+                && is_on_disks(blob)
+            {
                 let body_bytes = Compression::body_bytes(compression, bytes);
                 carried.insert(blob, BlobLayout::for_body(blob, body_bytes, chunk_bytes));
             }
