@@ -265,6 +265,7 @@ def test_entries(api):
     store(api, "/entries/dot.png", DOT)
     assert api.ask("get", "/files/thumbnail", params={"path": "/entries/dot.png", "size": "large"}).status_code == 200
     assert api.ask("get", "/files/thumbnail", params={"path": "/entries/a.txt"}).status_code == 409
+    assert api.ask("get", "/files/text", params={"path": "/entries/dot.png"}).json()["format"] == "binary"
     api.ask("post", "/files/star", json={"id": stored["id"], "starred": True})
     assert api.ask("post", "/files/list_starred", json={}).json()["entries"][0]["id"] == stored["id"]
     api.covers("entries")

@@ -1,16 +1,20 @@
-//! The search indexes: for each drive, which of its files contain a term. An index stores no text, positions or counts.
-//! This module manages the folders, commits and merges, and the cache of term dictionaries. All calls block on the
-//! disk.
+//! The search indexes: for each drive, which of its files contain a term, and where. An index stores no text. This
+//! module manages the folders, commits and merges, and the cache of term dictionaries. All calls block on the disk.
 //!
 //! Invariant: an index contains everything up to its cursor. Otherwise it is removed, and then reads as empty and
 //! without a cursor.
 
-use std::collections::BTreeMap;
+mod matching;
+mod tokenizer;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use quick_cache::Weighter;
@@ -21,11 +25,17 @@ use tantivy::schema::{IndexRecordOption, NumericOptions, Schema, TextFieldIndexi
 use tantivy::{DocId, IndexSettings, IndexWriter, SegmentMeta, SegmentReader, TantivyDocument, Term};
 
 use crate::directory::EncryptedDirectory;
+use crate::index::matching::Matcher;
+use crate::index::tokenizer::WordTokenizer;
+use crate::read::Text;
 use crate::words::Query;
+use crate::words::query::CLAUSES_MAX;
+
+pub use tokenizer::PART_BYTES_MAX;
 
 /// The version of the index format. It is raised when the same file gets other terms or the schema changes, so that all
 /// indexes are rebuilt.
-const FORMAT_VERSION: u32 = 1;
+const FORMAT_VERSION: u32 = 2;
 /// Tantivy refuses a writer with less than 15 MB.
 const WRITER_BYTES_MIN: u64 = 16 << 20;
 const WRITER_BYTES_MAX: u64 = 32 << 20;
@@ -38,7 +48,17 @@ const SEGMENT_BYTES: u64 = 96 << 10;
 const ENTRY: &str = "entry";
 const STAMP: &str = "stamp";
 const MODIFIED: &str = "modified";
+/// Where a part begins in the text of its file.
+const OFFSET: &str = "offset";
+const FLAGS: &str = "flags";
 const TERMS: &str = "terms";
+
+/// The flag of all parts of a file that has several.
+const SPLIT: u64 = 1;
+/// The flag of the first part of a file that was not read to its end.
+const CUT: u64 = 2;
+/// In what a lookup notes about a part, this bit stands for the flag `CUT`. The lower bits are the clauses that match.
+const CUT_BIT: u64 = 1 << CLAUSES_MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Document {
@@ -53,10 +73,21 @@ pub struct Document {
 pub struct Found {
     pub cursor: Option<String>,
     pub documents: Vec<Document>,
+    /// For each entry, where the part of its text that matches best begins. It is left out if that is the first part.
+    pub offsets: HashMap<u64, usize>,
+    /// The documents that do not match, but were not read to their end.
+    pub cut: Vec<Document>,
 }
 
-/// For each entry its new document with its [terms](crate::words::terms), or `None` to remove it.
-pub type Changes = BTreeMap<u64, Option<(Document, String)>>;
+/// For each entry its new document with its text, or `None` to remove it.
+pub type Changes = BTreeMap<u64, Option<(Document, Arc<Text>)>>;
+
+/// A part of a file that a lookup has selected.
+struct Part {
+    document: Document,
+    offset: u64,
+    bits: u64,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -134,20 +165,46 @@ pub struct Index {
 
 impl Index {
     pub fn cursor(&self) -> Option<String> {
-        self.read(&|_| Ok(Vec::new())).cursor
+        self.read(&|_| Ok(Vec::new())).0
     }
 
-    /// Returns all documents that have the terms of the query.
-    pub fn find(&self, query: &Query) -> Found {
-        self.read(&|segment| matching_doc_ids(segment, query))
+    /// Returns all documents that match the query, or `None` if that takes until after the deadline.
+    pub fn find(&self, query: &Query, deadline: Instant) -> Option<Found> {
+        let (cursor, mut parts) = self.read(&|segment| matching_parts(segment, query, deadline));
+        if Instant::now() >= deadline {
+            return None;
+        }
+        // The first clause is the longest, so its line is worth most.
+        parts.sort_unstable_by_key(|part| {
+            (part.document.entry, Reverse((part.bits & 1, (part.bits & !CUT_BIT).count_ones())), part.offset)
+        });
+        let mut found = Found { cursor, ..Found::default() };
+        for parts in parts.chunk_by(|one, other| one.document.entry == other.document.entry) {
+            let bits = parts.iter().fold(0, |bits, part| bits | part.bits);
+            let Part { document, offset, .. } = parts[0];
+            if (bits & !CUT_BIT).count_ones() as usize == query.clauses.len() {
+                found.documents.push(document);
+                if offset > 0 {
+                    found.offsets.insert(document.entry, offset as usize);
+                }
+            } else if bits & CUT_BIT != 0 {
+                found.cut.push(document);
+            }
+        }
+        Some(found)
     }
 
     pub fn all(&self) -> Vec<Document> {
-        self.read(&|segment| Ok((0..segment.max_doc()).collect())).documents
+        self.documents(&|segment| Ok((0..segment.max_doc()).map(|id| (id, 0)).collect()))
     }
 
     pub fn documents_for_entries(&self, entries: &[u64]) -> Vec<Document> {
-        self.read(&|segment| doc_ids_for_entries(segment, entries)).documents
+        self.documents(&|segment| Ok(ids_with(segment, ENTRY, entries)?.into_iter().map(|id| (id, 0)).collect()))
+    }
+
+    fn documents(&self, select: &Select<'_>) -> Vec<Document> {
+        let (_, parts) = self.read(select);
+        parts.into_iter().filter(|part| part.offset == 0).map(|part| part.document).collect()
     }
 
     /// Stores changes and the new cursor together. Returns `false`, and stores nothing, unless the cursor is still
@@ -173,7 +230,8 @@ impl Index {
         exists.then(|| tantivy::Index::open(self.directory.clone())).transpose()
     }
 
-    fn read(&self, select: &Select<'_>) -> Found {
+    /// Returns the cursor, and the selected parts.
+    fn read(&self, select: &Select<'_>) -> (Option<String>, Vec<Part>) {
         self.try_read(select).unwrap_or_else(|_| {
             // A commit may have deleted files of the state that was being read.
             let _writing = self.indexes.write_lock.lock();
@@ -181,10 +239,10 @@ impl Index {
         })
     }
 
-    fn try_read(&self, select: &Select<'_>) -> tantivy::Result<Found> {
-        let Some(index) = self.open()? else { return Ok(Found::default()) };
+    fn try_read(&self, select: &Select<'_>) -> tantivy::Result<(Option<String>, Vec<Part>)> {
+        let Some(index) = self.open()? else { return Ok((None, Vec::new())) };
         let state = index.load_metas()?;
-        let mut documents = Vec::new();
+        let mut parts = Vec::new();
         for meta in &state.segments {
             let segment = self.segment(&index, meta)?;
             let selected = select(&segment)?;
@@ -195,12 +253,15 @@ impl Index {
             let entries = columns.u64(ENTRY)?;
             let stamps = columns.u64(STAMP)?;
             let times = columns.u64(MODIFIED)?;
-            let document = |id: DocId| {
-                Some(Document { entry: entries.first(id)?, stamp: stamps.first(id)?, modified_ms: times.first(id)? })
+            let offsets = columns.u64(OFFSET)?;
+            let part = |(id, bits): (DocId, u64)| {
+                let document =
+                    Document { entry: entries.first(id)?, stamp: stamps.first(id)?, modified_ms: times.first(id)? };
+                Some(Part { document, offset: offsets.first(id)?, bits })
             };
-            documents.extend(selected.into_iter().filter(|id| !segment.is_deleted(*id)).filter_map(document));
+            parts.extend(selected.into_iter().filter(|(id, _)| !segment.is_deleted(*id)).filter_map(part));
         }
-        Ok(Found { cursor: state.payload, documents })
+        Ok((state.payload, parts))
     }
 
     fn segment(&self, index: &tantivy::Index, meta: &SegmentMeta) -> tantivy::Result<SegmentReader> {
@@ -239,6 +300,7 @@ impl Index {
         if index.load_metas()?.payload.as_deref() != expected_cursor {
             return Ok(false);
         }
+        index.tokenizers().register(tokenizer::NAME, WordTokenizer);
         let options = IndexWriterOptions::builder()
             .memory_budget_per_thread(self.indexes.writer_bytes)
             .num_merge_threads(1)
@@ -248,13 +310,9 @@ impl Index {
         let schema = index.schema();
         for (entry, change) in changes {
             writer.delete_term(Term::from_field_u64(schema.get_field(ENTRY)?, *entry));
-            let Some((document, terms)) = change else { continue };
-            let mut fields = TantivyDocument::new();
-            for (name, value) in [(ENTRY, *entry), (STAMP, document.stamp), (MODIFIED, document.modified_ms)] {
-                fields.add_u64(schema.get_field(name)?, value);
+            if let Some((document, text)) = change {
+                add_parts(&writer, &schema, document, text)?;
             }
-            fields.add_text(schema.get_field(TERMS)?, terms);
-            writer.add_document(fields)?;
         }
         let mut commit = writer.prepare_commit()?;
         commit.set_payload(cursor);
@@ -273,8 +331,9 @@ impl Index {
     fn next_merge(&self, index: &tantivy::Index) -> tantivy::Result<Option<Vec<SegmentId>>> {
         let mut segments = Vec::new();
         for meta in index.searchable_segment_metas()? {
+            let components = [SegmentComponent::Terms, SegmentComponent::Postings, SegmentComponent::Positions];
             let bytes =
-                self.bytes_of(&meta, SegmentComponent::Terms)? + self.bytes_of(&meta, SegmentComponent::Postings)?;
+                components.map(|component| self.bytes_of(&meta, component)).into_iter().sum::<io::Result<u64>>()?;
             segments.push((bytes, meta.id(), meta.num_deleted_docs() > meta.max_doc() / 10));
         }
         segments.sort_by_key(|(bytes, ..)| *bytes);
@@ -293,54 +352,80 @@ impl Index {
     }
 }
 
-type Select<'a> = dyn Fn(&SegmentReader) -> tantivy::Result<Vec<DocId>> + 'a;
+/// Selects parts of a segment, each with the bits that the lookup notes about it.
+type Select<'a> = dyn Fn(&SegmentReader) -> tantivy::Result<Vec<(DocId, u64)>> + 'a;
 
 fn schema() -> Schema {
     let mut schema = Schema::builder();
     schema.add_u64_field(ENTRY, NumericOptions::default().set_indexed().set_fast());
     schema.add_u64_field(STAMP, NumericOptions::default().set_fast());
     schema.add_u64_field(MODIFIED, NumericOptions::default().set_fast());
-    let indexing = TextFieldIndexing::default().set_tokenizer("whitespace").set_fieldnorms(false);
-    let indexing = indexing.set_index_option(IndexRecordOption::Basic);
+    schema.add_u64_field(OFFSET, NumericOptions::default().set_fast());
+    schema.add_u64_field(FLAGS, NumericOptions::default().set_indexed());
+    let indexing = TextFieldIndexing::default().set_tokenizer(tokenizer::NAME).set_fieldnorms(false);
+    let indexing = indexing.set_index_option(IndexRecordOption::WithFreqsAndPositions);
     schema.add_text_field(TERMS, TextOptions::default().set_indexing_options(indexing));
     schema.build()
 }
 
-/// Returns the documents of a segment that have all terms of the query. A prefix is expanded to all its terms: with a
-/// limit, files that somebody may not read could hide files that they may read.
-fn matching_doc_ids(segment: &SegmentReader, query: &Query) -> tantivy::Result<Vec<DocId>> {
-    let inverted = segment.inverted_index(segment.schema().get_field(TERMS)?)?;
-    // For each document, how many of the query's terms it has before the first that it lacks.
-    let mut counts = vec![0_u32; segment.max_doc() as usize];
-    let mut matched_terms = 0_u32;
-    for term in query.terms() {
-        let mut terms = inverted.terms().range().ge(term.text.as_bytes()).into_stream()?;
-        while terms.advance() && term.matches(terms.key()) {
-            let mut postings = inverted.read_block_postings_from_terminfo(terms.value(), IndexRecordOption::Basic)?;
-            while !postings.docs().is_empty() {
-                for id in postings.docs() {
-                    let count = &mut counts[*id as usize];
-                    *count += u32::from(*count == matched_terms);
-                }
-                postings.advance();
+fn add_parts(writer: &IndexWriter, schema: &Schema, document: &Document, text: &Text) -> tantivy::Result<()> {
+    let parts = Vec::from_iter(tokenizer::parts(&text.text));
+    for part in &parts {
+        let mut fields = TantivyDocument::new();
+        let Document { entry, stamp, modified_ms } = *document;
+        for (name, value) in [(ENTRY, entry), (STAMP, stamp), (MODIFIED, modified_ms), (OFFSET, part.start as u64)] {
+            fields.add_u64(schema.get_field(name)?, value);
+        }
+        for (flag, is_set) in [(SPLIT, parts.len() > 1), (CUT, text.is_cut && part.start == 0)] {
+            if is_set {
+                fields.add_u64(schema.get_field(FLAGS)?, flag);
             }
         }
-        matched_terms += 1;
-        if !counts.contains(&matched_terms) {
-            return Ok(Vec::new());
-        }
+        fields.add_text(schema.get_field(TERMS)?, &text.text[part.clone()]);
+        writer.add_document(fields)?;
     }
-    Ok((0..segment.max_doc()).filter(|id| counts[*id as usize] == matched_terms).collect())
+    Ok(())
 }
 
-fn doc_ids_for_entries(segment: &SegmentReader, entries: &[u64]) -> tantivy::Result<Vec<DocId>> {
-    let field = segment.schema().get_field(ENTRY)?;
+/// Selects the parts that may belong to a hit, and those with the flag `CUT`. The other parts of a split file may match
+/// the clauses that one part lacks.
+fn matching_parts(segment: &SegmentReader, query: &Query, deadline: Instant) -> tantivy::Result<Vec<(DocId, u64)>> {
+    let terms = segment.inverted_index(segment.schema().get_field(TERMS)?)?;
+    let matcher = Matcher { terms: &terms, deadline };
+    let split = ids_with(segment, FLAGS, &[SPLIT])?;
+    let mut bits = vec![0_u64; segment.max_doc() as usize];
+    let mut is_wanted = vec![true; bits.len()];
+    for (number, clause) in query.clauses.iter().enumerate() {
+        let matching = matcher.documents(clause, &is_wanted)?;
+        is_wanted.fill(false);
+        for id in &matching {
+            bits[*id as usize] |= 1 << number;
+        }
+        for id in matching.iter().chain(&split) {
+            is_wanted[*id as usize] = true;
+        }
+        if matching.is_empty() && split.is_empty() {
+            break;
+        }
+    }
+    for id in ids_with(segment, FLAGS, &[CUT])? {
+        bits[id as usize] |= CUT_BIT;
+        is_wanted[id as usize] = true;
+    }
+    Ok((0..segment.max_doc()).zip(bits).filter(|(id, bits)| *bits != 0 && is_wanted[*id as usize]).collect())
+}
+
+/// Returns the parts that have one of the values in a field.
+fn ids_with(segment: &SegmentReader, field: &str, values: &[u64]) -> tantivy::Result<Vec<DocId>> {
+    let field = segment.schema().get_field(field)?;
     let inverted = segment.inverted_index(field)?;
     let mut ids = Vec::new();
-    for entry in entries {
-        let term = Term::from_field_u64(field, *entry);
-        if let Some(postings) = inverted.read_block_postings(&term, IndexRecordOption::Basic)? {
+    for value in values {
+        let term = Term::from_field_u64(field, *value);
+        let Some(mut postings) = inverted.read_block_postings(&term, IndexRecordOption::Basic)? else { continue };
+        while !postings.docs().is_empty() {
             ids.extend_from_slice(postings.docs());
+            postings.advance();
         }
     }
     Ok(ids)

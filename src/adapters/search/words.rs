@@ -1,226 +1,276 @@
-//! Splits texts and queries into the terms of the index, and finds the line that a query matches. Case, width, accents
-//! and Unicode forms are folded. Korean attaches particles to its words, and Chinese, Japanese and Thai have no spaces,
-//! so these scripts are indexed as overlapping pairs of characters (bigrams).
+//! Splits a text into words, and its words into the terms of the index (docs/internals/search.md).
+//!
+//! Invariant: the position of a term is the number of bytes in the folded words before it. Signs and spaces do not
+//! count, so `e-mail` and `email` are equally long, and a phrase matches through either.
 
-use std::collections::{BTreeSet, HashSet};
+mod fold;
+mod korean;
+mod line;
+pub(crate) mod query;
 
-use icu_casemap::CaseMapper;
-use icu_normalizer::{ComposingNormalizer, DecomposingNormalizer};
+use std::ops::Range;
 
-/// Longer words are cut.
-const WORD_BYTES_MAX: usize = 40;
-/// Query words with fewer characters must match whole words, because too many words begin with them.
-const PREFIX_CHARS_MIN: usize = 3;
-/// The most terms of one text. This limits the memory for indexing.
-const TERMS_MAX: usize = 200_000;
-const QUERY_WORDS_MAX: usize = 64;
-/// The length of a context line, which must fit on a phone. `LEAD_CHARS_MAX` is the length of its part before the word.
-const LINE_CHARS_MAX: usize = 160;
-const LEAD_CHARS_MAX: usize = 20;
+use crate::words::fold::{ascii_sign, is_hangul, is_in_word, is_invisible};
 
+pub use fold::fold;
+pub use query::{NameQuery, Query};
+
+/// Longer terms are cut.
+const TERM_BYTES_MAX: usize = 64;
+/// The term at the end of a Korean word, and before its particle.
+const WORD_END: &str = "$";
+/// A compound is also found without its first words, such as the code of a country, up to this many.
+const SKIPPED_WORDS_MAX: usize = 2;
+/// A word with more changes between letters and digits is a hash, whose numbers mean nothing.
+const NUMBER_RUNS_MAX: usize = 4;
+const SOFT_HYPHEN: char = '\u{AD}';
+
+/// Ends a paragraph. Unlike the end of a line, it never cuts a word.
+pub(crate) const PARAGRAPH: char = '\u{2029}';
+
+/// What stands between a word and the word before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Script {
-    Spaced,
-    Bigram,
+enum Gap {
+    /// Only the script changes, as in `API를`.
+    Empty,
+    Space,
+    LineEnd,
+    /// A hyphen, also at the end of a line, an underscore or an apostrophe.
+    Hyphen,
+    Slash,
+    Dot,
+    Comma,
+    Other,
 }
 
-fn script_of(character: char) -> Option<Script> {
-    match character {
+impl Gap {
+    fn classify(text: &str) -> Self {
+        if text == " " {
+            return Self::Space;
+        }
+        let is_sign = |character: &char| !character.is_whitespace() && !is_invisible(*character);
+        let mut signs = text.chars().filter(is_sign).map(ascii_sign);
+        let ends_line = text.contains(['\n', '\r', '\u{C}']);
+        match (signs.next(), signs.next()) {
+            _ if text.contains([PARAGRAPH, '\t']) => Self::Other,
+            (None | Some('-'), None) if ends_line && text.starts_with(SOFT_HYPHEN) => Self::Hyphen,
+            (Some('-'), None) if ends_line && !text.starts_with(char::is_whitespace) => Self::Hyphen,
+            (None, _) if ends_line => Self::LineEnd,
+            // Telephone numbers have brackets where others have spaces.
+            (None | Some('(' | ')'), None) if !ends_line => Self::Space,
+            _ if text.contains(char::is_whitespace) => Self::Other,
+            (Some('-' | '_' | '\''), None) => Self::Hyphen,
+            (Some('/'), None) => Self::Slash,
+            (Some('.'), None) => Self::Dot,
+            (Some(','), None) => Self::Comma,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// Returns whether a script leaves out the spaces between words, or attaches particles to its words as Korean does.
+fn is_unspaced(character: char) -> bool {
+    matches!(
+        character,
         '\u{0E00}'..='\u{0EFF}'
-        | '\u{1000}'..='\u{109F}'
-        | '\u{1100}'..='\u{11FF}'
-        | '\u{1780}'..='\u{17FF}'
-        | '\u{3005}'
-        | '\u{3041}'..='\u{30FA}'
-        | '\u{30FC}'..='\u{30FF}'
-        | '\u{3400}'..='\u{9FFF}'
-        | '\u{AC00}'..='\u{D7FF}'
-        | '\u{20000}'..='\u{3FFFF}' => Some(Script::Bigram),
-        _ => character.is_alphanumeric().then_some(Script::Spaced),
-    }
+            | '\u{1000}'..='\u{109F}'
+            | '\u{1100}'..='\u{11FF}'
+            | '\u{1780}'..='\u{17FF}'
+            | '\u{3005}'..='\u{3007}'
+            | '\u{3041}'..='\u{30FF}'
+            | '\u{3400}'..='\u{9FFF}'
+            | '\u{AC00}'..='\u{D7FF}'
+            | '\u{20000}'..='\u{3FFFF}'
+    )
 }
 
-/// Returns whether a character is a combining accent, a soft hyphen or a joiner, which are ignored.
-fn is_ignored(character: char) -> bool {
-    matches!(character, '\u{0300}'..='\u{036F}' | '\u{00AD}' | '\u{200C}' | '\u{200D}' | '\u{2060}')
+struct Word {
+    /// Where the word is in `Words::letters`.
+    letters: Range<usize>,
+    /// Where it begins in the text.
+    source: usize,
+    gap: Gap,
+    is_unspaced: bool,
+    /// The signs that are part of the names `C++` and `C#`.
+    suffix: Option<&'static str>,
 }
 
-/// Splits a text at spaces and punctuation, without folding it.
-fn runs(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|character| script_of(character).is_none() && !is_ignored(character)).filter(|run| !run.is_empty())
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Term<'a> {
+    pub text: &'a str,
+    /// A marked term is a compound without its signs or, in an unspaced script, the first character of a word.
+    pub is_marked: bool,
+    pub position: usize,
 }
 
-fn folded(run: &str) -> String {
-    if run.chars().all(|character| character.is_ascii() || ('가'..='힣').contains(&character)) {
-        return run.to_ascii_lowercase();
-    }
-    let decomposed = DecomposingNormalizer::new_nfkd().normalize(run);
-    let mut bare = CaseMapper::new().fold_string(&decomposed).into_owned();
-    bare.retain(|character| !is_ignored(character));
-    ComposingNormalizer::new_nfc().normalize(&bare).into_owned()
+pub(crate) struct Words {
+    /// The folded words, with nothing between them.
+    letters: String,
+    words: Vec<Word>,
 }
 
-/// Visits the folded words of a run. A word ends where the script changes, as in `API를`.
-fn each_word(run: &str, visit: &mut dyn FnMut(&str, Script)) {
-    let folded = folded(run);
-    let mut rest = folded.as_str();
-    while let Some(first) = rest.chars().next() {
-        let script = script_of(first);
-        let (word, after) = rest.split_at(rest.find(|next| script_of(next) != script).unwrap_or(rest.len()));
-        match script {
-            Some(Script::Spaced) => visit(&word[..word.floor_char_boundary(WORD_BYTES_MAX)], Script::Spaced),
-            Some(Script::Bigram) => visit(word, Script::Bigram),
-            None => {}
-        }
-        rest = after;
-    }
-}
-
-fn each_term(word: &str, script: Script, visit: &mut dyn FnMut(&str)) {
-    if script == Script::Spaced || word.chars().nth(1).is_none() {
-        return visit(word);
-    }
-    for ((start, _), (at, second)) in word.char_indices().zip(word.char_indices().skip(1)) {
-        visit(&word[start..at + second.len_utf8()]);
-    }
-}
-
-/// Returns the distinct terms of a text, each followed by a space.
-pub fn terms(text: &str) -> String {
-    let mut seen = HashSet::<String>::new();
-    let mut terms = String::new();
-    let mut add = |term: &str| {
-        if seen.len() < TERMS_MAX && !seen.contains(term) {
-            seen.insert(term.to_owned());
-            terms.push_str(term);
-            terms.push(' ');
-        }
-    };
-    for run in runs(text) {
-        each_word(run, &mut |word, script| {
-            each_term(word, script, &mut add);
-            // A query of one character finds the pairs that begin with it. No pair begins with the last character, so
-            // add it alone.
-            if script == Script::Bigram {
-                add(&word[word.floor_char_boundary(word.len() - 1)..]);
+impl Words {
+    pub(crate) fn new(text: &str) -> Self {
+        let mut words = Self { letters: String::with_capacity(text.len()), words: Vec::new() };
+        let mut gap_start = 0;
+        for run in text.split(|character| !is_in_word(character)) {
+            let run = run.trim_matches(is_invisible);
+            if run.is_empty() {
+                continue;
             }
-        });
-    }
-    terms
-}
-
-/// A search for texts that contain all of the given words. A query has no operators.
-#[derive(Clone, Debug)]
-pub struct Query {
-    words: Vec<(String, Script)>,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct QueryTerm {
-    pub text: String,
-    is_prefix: bool,
-}
-
-impl QueryTerm {
-    pub(crate) fn matches(&self, term: &[u8]) -> bool {
-        if self.is_prefix { term.starts_with(self.text.as_bytes()) } else { term == self.text.as_bytes() }
-    }
-}
-
-fn is_prefix(word: &str, script: Script) -> bool {
-    script == Script::Bigram || word.chars().nth(PREFIX_CHARS_MIN - 1).is_some()
-}
-
-impl Query {
-    /// Returns `None` if the text has no word.
-    pub fn new(text: &str) -> Option<Self> {
-        let mut words = Vec::new();
-        for run in runs(text) {
-            each_word(run, &mut |word, script| words.push((word.to_owned(), script)));
+            let source = run.as_ptr().addr() - text.as_ptr().addr();
+            let gap = if gap_start == 0 { Gap::Other } else { Gap::classify(&text[gap_start..source]) };
+            gap_start = source + run.len();
+            let is_letter = run.len() == 1 && !run.starts_with(is_digit);
+            let suffix = ["++", "#"].into_iter().find(|suffix| is_letter && text[gap_start..].starts_with(suffix));
+            words.push_run(run, source, gap, suffix);
         }
-        words.truncate(QUERY_WORDS_MAX);
-        (!words.is_empty()).then_some(Self { words })
+        words
     }
 
-    pub(crate) fn terms(&self) -> BTreeSet<QueryTerm> {
-        let mut terms = BTreeSet::new();
-        for (word, script) in &self.words {
-            each_term(word, *script, &mut |term| {
-                terms.insert(QueryTerm { text: term.to_owned(), is_prefix: is_prefix(word, *script) });
-            });
+    /// Adds the words of a run of letters. A word ends where the script changes, and at the signs that folding makes of
+    /// a character like `½`.
+    fn push_run(&mut self, run: &str, source: usize, mut gap: Gap, suffix: Option<&'static str>) {
+        let class = |character: char| is_in_word(character).then(|| is_unspaced(character));
+        let folded = fold(run);
+        let mut rest = folded.as_str();
+        while let Some(first) = rest.chars().next().map(class) {
+            let source = source + run.floor_char_boundary(folded.len() - rest.len());
+            let (word, after) = rest.split_at(rest.find(|next| class(next) != first).unwrap_or(rest.len()));
+            rest = after;
+            let Some(is_unspaced) = first else {
+                gap = if word == "'" { Gap::Hyphen } else { Gap::Other };
+                continue;
+            };
+            let start = self.letters.len();
+            self.letters.push_str(word);
+            self.words.push(Word { letters: start..self.letters.len(), source, gap, is_unspaced, suffix });
+            gap = Gap::Empty;
+        }
+    }
+
+    fn text_of(&self, word: &Word) -> &str {
+        &self.letters[word.letters.clone()]
+    }
+
+    /// Returns about where a position is in the text. Folding may have changed the length of its word.
+    fn source_of(&self, position: usize) -> usize {
+        let after = self.words.partition_point(|word| word.letters.start <= position);
+        self.words[..after].last().map_or(0, |word| word.source + position - word.letters.start)
+    }
+
+    /// Returns the words in groups that people also type as one word, like `e-mail`, `1,250,000` or `010 1234 5678`.
+    /// Most groups have one word.
+    fn compounds(&self) -> impl Iterator<Item = &[Word]> {
+        self.words.chunk_by(move |left, right| self.are_joined(left, right))
+    }
+
+    fn are_joined(&self, left_word: &Word, right_word: &Word) -> bool {
+        if left_word.is_unspaced || right_word.is_unspaced {
+            return false;
+        }
+        let left = self.text_of(left_word);
+        let right = self.text_of(right_word);
+        let are_numbers = left.ends_with(is_digit) && right.starts_with(is_digit);
+        // Abbreviations, and titles that are spaced out.
+        let are_letters = is_one_letter(left) && is_one_letter(right);
+        match right_word.gap {
+            Gap::Hyphen => true,
+            Gap::Slash => left.ends_with(is_digit) || right.starts_with(is_digit),
+            // `9.90` is not `990`.
+            Gap::Dot => are_letters || (are_numbers && right.len() >= 3),
+            Gap::Comma => are_numbers && left.len() <= 3 && right.len() == 3,
+            Gap::Space => are_letters || (are_numbers && left.len() <= 5 && right.len() >= 2),
+            Gap::LineEnd => are_letters,
+            Gap::Empty | Gap::Other => false,
+        }
+    }
+
+    /// Returns a compound without its signs, unless that would mean something else, as `1-2` and `12` do.
+    fn joined(&self, compound: &[Word]) -> Option<&str> {
+        let [first, .., last] = compound else { return None };
+        let joined = cut(&self.letters[first.letters.start..last.letters.end]);
+        let is_short_number = joined.len() < 6 && last.letters.len() != 3 && joined.chars().all(is_digit);
+        (joined.len() >= 3 && !is_short_number).then_some(joined)
+    }
+
+    /// Returns all terms. The positions of equal terms ascend, as the index requires.
+    pub(crate) fn terms(&self) -> Vec<Term<'_>> {
+        let mut terms = Vec::new();
+        for compound in self.compounds() {
+            for (index, word) in compound.iter().enumerate() {
+                if word.is_unspaced {
+                    self.push_characters(word, &mut terms);
+                    continue;
+                }
+                let position = word.letters.start;
+                // A space may also stand between two telephone numbers.
+                let is_hyphenated = compound.get(index + 1).is_some_and(|next| next.gap == Gap::Hyphen);
+                if (index <= SKIPPED_WORDS_MAX || (is_hyphenated && word.gap != Gap::Hyphen))
+                    && let Some(text) = self.joined(&compound[index..])
+                {
+                    terms.push(Term { text, is_marked: true, position });
+                }
+                terms.push(Term { text: cut(self.text_of(word)), is_marked: false, position });
+                self.push_numbers(word, &mut terms);
+                if let Some(text) = word.suffix {
+                    terms.push(Term { text, is_marked: false, position: word.letters.end });
+                }
+            }
         }
         terms
     }
 
-    /// Returns the line with the first word of the query, or `None` unless the text has all words. This is stricter
-    /// than the index, which does not know whether two pairs of characters are adjacent.
-    pub fn line_in(&self, text: &str) -> Option<String> {
-        let mut missing = self.words.iter().enumerate().collect::<Vec<_>>();
-        let mut offset = 0;
-        for run in runs(text) {
-            each_word(run, &mut |word, _| {
-                missing.retain(|(number, (query_word, script))| {
-                    let is_found = match script {
-                        Script::Bigram => word.contains(query_word.as_str()),
-                        Script::Spaced if is_prefix(query_word, *script) => word.starts_with(query_word.as_str()),
-                        Script::Spaced => word == query_word.as_str(),
-                    };
-                    if is_found && *number == 0 {
-                        offset =
-                            run.as_ptr().addr() - text.as_ptr().addr() + run.find(query_word.as_str()).unwrap_or(0);
-                    }
-                    !is_found
-                });
-            });
-            if missing.is_empty() {
-                return Some(line_at(text, offset));
+    /// Adds the numbers in a word like `RE20260042`, or `14T10` of a time.
+    fn push_numbers<'a>(&'a self, word: &Word, terms: &mut Vec<Term<'a>>) {
+        let text = self.text_of(word);
+        let runs = text.as_bytes().chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
+        if !(2..=NUMBER_RUNS_MAX).contains(&runs.clone().count()) {
+            return;
+        }
+        let mut start = 0;
+        for run in runs {
+            if run.len() >= 2 && run[0].is_ascii_digit() {
+                let number = cut(&text[start..start + run.len()]);
+                terms.push(Term { text: number, is_marked: false, position: word.letters.start + start });
+            }
+            start += run.len();
+        }
+    }
+
+    fn push_characters<'a>(&'a self, word: &Word, terms: &mut Vec<Term<'a>>) {
+        let letters = self.text_of(word);
+        // These scripts break their lines anywhere, so a line may begin a word or continue one.
+        let may_continue = matches!(word.gap, Gap::Empty | Gap::LineEnd | Gap::Hyphen);
+        for (offset, character) in letters.char_indices() {
+            let text = &letters[offset..offset + character.len_utf8()];
+            let position = word.letters.start + offset;
+            if offset == 0 {
+                terms.push(Term { text, is_marked: true, position });
+            }
+            if offset > 0 || may_continue {
+                terms.push(Term { text, is_marked: false, position });
             }
         }
-        None
+        if letters.ends_with(is_hangul) {
+            for ended in korean::stem(letters).into_iter().chain([letters]) {
+                terms.push(Term { text: WORD_END, is_marked: false, position: word.letters.start + ended.len() });
+            }
+        }
     }
 }
 
-fn line_at(text: &str, offset: usize) -> String {
-    let is_break = |character: char| matches!(character, '\n' | '\r' | '\u{C}');
-    let (before, after) = text.split_at(offset);
-    let before = before.rsplit(is_break).next().unwrap_or_default();
-    let after = after.split(is_break).next().unwrap_or_default();
-    let mut lead = before.to_owned();
-    let mut rest = after.to_owned();
-    if let Some((start, _)) = before.char_indices().nth_back(LEAD_CHARS_MAX) {
-        let cut = &before[start..];
-        lead = format!("…{}", cut.split_once(' ').map_or(cut, |(_, whole_words)| whole_words));
-    }
-    if let Some((end, _)) = after.char_indices().nth(LINE_CHARS_MAX - LEAD_CHARS_MAX) {
-        rest = format!("{}…", &after[..end]);
-    }
-    let line = format!("{lead}{rest}").replace(char::is_control, " ");
-    ComposingNormalizer::new_nfc().normalize(&line.split_whitespace().collect::<Vec<_>>().join(" ")).into_owned()
+fn cut(term: &str) -> &str {
+    &term[..term.floor_char_boundary(TERM_BYTES_MAX)]
+}
+
+fn is_digit(character: char) -> bool {
+    character.is_ascii_digit()
+}
+
+fn is_one_letter(word: &str) -> bool {
+    word.chars().nth(1).is_none() && !word.starts_with(is_digit)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn line(query: &str, text: &str) -> Option<String> {
-        Query::new(query).unwrap().line_in(text)
-    }
-
-    #[test]
-    fn terms_are_folded() {
-        assert_eq!(terms("Straße, CAFÉ cafe\u{301} ＡＢＣ１ ﬁle Ton\u{ad}krug"), "strasse cafe abc1 file tonkrug ");
-        assert_eq!(terms("회의록을 API를 3월 東京都"), "회의 의록 록을 을 api 를 3 월 東京 京都 都 ");
-        assert_eq!(terms(&DecomposingNormalizer::new_nfd().normalize("회의록 がっこう")), terms("회의록 がっこう"));
-        assert!(Query::new(" *?! ").is_none());
-    }
-
-    #[test]
-    fn a_line_needs_all_words() {
-        assert_eq!(line("회의록 BUDGET", "budgets\n주간회의록을\t\u{1b}보냄\nend").unwrap(), "주간회의록을 보냄");
-        assert_eq!(line("회의록 kiln", "회의록"), None);
-        assert_eq!(line("대학교", "대학 학교"), None);
-        assert_eq!(line("ki", "kiln"), None);
-        let long = format!("{}kiln {}", "before ".repeat(50), "가".repeat(500));
-        assert_eq!(line("kiln", &long).unwrap(), format!("…before before kiln {}…", "가".repeat(135)));
-    }
-}
+pub(crate) mod words_test;

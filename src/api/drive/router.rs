@@ -206,6 +206,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(listing::events),
         routes!(search::search),
         routes!(search::contents::search_contents),
+        routes!(search::text::file_text),
         routes!(activity::activity),
         routes!(activity::star),
         routes!(activity::list_starred),

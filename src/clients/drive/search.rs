@@ -35,13 +35,20 @@ pub struct SearchArguments {
 struct Page {
     hits: Vec<Value>,
     cursor: Option<String>,
+    /// Missing in the answers of older servers.
+    #[serde(default)]
+    partly_searched: Vec<Value>,
     indexing: bool,
 }
 
 pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool) -> Result<()> {
-    let query = arguments.words.join(" ");
+    // The shell has removed the quotes around a phrase.
+    let quoted =
+        |word: &String| if word.contains(' ') && !word.contains('"') { format!("\"{word}\"") } else { word.clone() };
+    let query = arguments.words.iter().map(quoted).collect::<Vec<_>>().join(" ");
     let limit = arguments.limit as usize;
     let mut hits = Vec::<Value>::new();
+    let mut partly_searched = Vec::<Value>::new();
     let mut cursor = None::<String>;
     let mut waits = 0;
     let is_indexing = loop {
@@ -60,13 +67,19 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
             continue;
         }
         hits.extend(page.hits);
+        partly_searched.extend(page.partly_searched);
         cursor = page.cursor;
         if cursor.is_none() || hits.len() >= limit {
             break page.indexing;
         }
     };
     if json {
-        return output::print_json(&json!({ "hits": hits, "has_more": cursor.is_some(), "indexing": is_indexing }));
+        return output::print_json(&json!({
+            "hits": hits,
+            "has_more": cursor.is_some(),
+            "partly_searched": partly_searched,
+            "indexing": is_indexing,
+        }));
     }
     let has_shared = client.root().is_none() && hits.iter().any(|hit| hit["root"].is_string());
     let names = if has_shared { sharing::names_of_roots(client).await? } else { HashMap::new() };
@@ -90,6 +103,10 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
         );
     } else if hits.is_empty() {
         eprintln!("{}", pick("no file has these words", "이 단어가 들어 있는 파일이 없습니다"));
+    }
+    for file in &partly_searched {
+        let path = text(&file["entry"]["path"]);
+        eprintln!("{}", say!("{path} was not searched to its end", "{path} 파일은 끝까지 검색하지 못했습니다"));
     }
     if is_indexing {
         eprintln!(

@@ -1,4 +1,4 @@
-//! Full-text search: finds files by the words in them (docs/internals/file-tree.md). This module holds the state that
+//! Full-text search: finds files by the words in them (docs/internals/search.md). This module holds the state that
 //! the indexer and the searches of one machine share.
 //!
 //! Invariant: the indexes are a cache. They only propose candidate files, and the tree decides who may find them.
@@ -8,6 +8,7 @@ pub mod extractor;
 mod indexer;
 pub mod lookup;
 mod progress;
+pub mod reading;
 mod schedule;
 mod searchers;
 mod watcher;
@@ -21,6 +22,7 @@ use onggi_admission::Shares;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::UserId;
 use onggi_search::index::{Index, Limits};
+use onggi_search::read::TEXT_BYTES_MAX;
 use onggi_tasks::spawn_blocking;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -33,6 +35,7 @@ use crate::drive::contents::searchers::SearchLimiter;
 use crate::drive::slots::Slots;
 use crate::{Result, Services};
 
+pub use onggi_search::read::Format;
 pub use onggi_search::words::Query;
 
 /// The most concurrent lookups in indexes, so that a disk that hangs blocks no more threads than this. The same limit
@@ -73,6 +76,8 @@ struct Shared {
     indexer_lock: tokio::sync::Mutex<()>,
     search_limiter: SearchLimiter,
     hit_reads: Semaphore,
+    /// Limits the texts that are searched for the line of a hit.
+    hit_lines: Semaphore,
     /// Limits the hits that hold a slot or wait for one, so that a page of hits does not queue ahead of thumbnails.
     hit_processes: Semaphore,
     slots: Slots,
@@ -82,9 +87,11 @@ impl ContentSearch {
     pub fn new(options: SearchOptions) -> Self {
         let SearchOptions { data_dirs, free_bytes_min, cache_bytes, commit_bytes, shares, jobs, slots } = options;
         let limits = Limits { cache_bytes: cache_bytes / 4 * 3, commit_bytes, free_bytes_min };
+        // A commit holds a text twice, in the half of its memory that the writer leaves.
+        let text_bytes_max = TEXT_BYTES_MAX.min(commit_bytes as usize / 4);
         Self(Arc::new(Shared {
             disks: Disks::new(data_dirs, limits),
-            extractor: Extractor::new(slots.job_bytes, cache_bytes / 4),
+            extractor: Extractor::new(slots.job_bytes, cache_bytes / 4, text_bytes_max),
             jobs: jobs.get(),
             commit_bytes,
             shares,
@@ -93,6 +100,7 @@ impl ContentSearch {
             indexer_lock: tokio::sync::Mutex::default(),
             search_limiter: SearchLimiter::default(),
             hit_reads: Semaphore::new(READS_MAX),
+            hit_lines: Semaphore::new(READS_MAX),
             hit_processes: Semaphore::new(slots.count.get()),
             slots,
         }))

@@ -7,12 +7,15 @@ use onggi_cluster::metadata::limits::PAGE_PATH_BYTES;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::{Walk, WalkPage};
 use onggi_cluster::metadata::tree::{self, EntryRecord};
+use onggi_search::words::NameQuery;
 
 use super::actor::Actor;
 use super::entries::Entry;
 use super::{DriveService, name};
 use crate::drive::name::{QUERY, QUERY_WORDS};
 use crate::error::Result;
+
+pub use onggi_search::words::fold;
 
 /// The number of entries per read.
 const PAGE: usize = 1000;
@@ -21,7 +24,7 @@ const PAGES_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
 pub struct Search {
-    /// A name must contain all of these words. Case is ignored.
+    /// A name must contain all of these words and phrases. Letters are folded as in contents.
     pub words: String,
     /// A file must have one of these extensions, if there are any.
     pub extensions: Vec<String>,
@@ -39,7 +42,7 @@ pub struct Matches {
 }
 
 impl DriveService {
-    /// Searches below `folder`.
+    /// Searches below `folder`. If that is a file, such as one that is shared by itself, only it can match.
     pub async fn search(&self, actor: &Actor, folder: At, search: Search) -> Result<Matches> {
         self.search_where(actor, folder, search, |_, _| true).await
     }
@@ -59,14 +62,20 @@ impl DriveService {
         QUERY_WORDS.check(&extensions)?;
         let extension = |extension: &String| format!(".{}", name::folded(extension.trim_start_matches('.')));
         let extensions: Vec<String> = search.extensions.iter().map(extension).collect();
-        let words: Vec<String> = search.words.split_whitespace().map(name::folded).collect();
+        let query = NameQuery::new(&search.words);
         let name_matches = Arc::new(move |name: &str, record: &EntryRecord| {
-            let key = name::folded(name);
-            let has_extension = extensions.is_empty()
-                || (!record.is_folder() && extensions.iter().any(|extension| key.ends_with(extension)));
-            has_extension && words.iter().all(|word| key.contains(word))
+            let has_extension = extensions.is_empty() || {
+                let key = name::folded(name);
+                !record.is_folder() && extensions.iter().any(|extension| key.ends_with(extension))
+            };
+            has_extension && query.matches(name)
         });
         let top = self.entry(actor, folder).await?;
+        if !top.record.is_folder() {
+            let name = top.path.rsplit('/').next().unwrap_or_default();
+            let is_match = name_matches(name, &top.record) && filter(name, &top.record);
+            return Ok(Matches { entries: if is_match { vec![top] } else { Vec::new() }, next: None });
+        }
         let mut matches = Matches { entries: Vec::new(), next: search.after };
         let mut last_match = None;
         let mut path_bytes = 0;

@@ -292,7 +292,9 @@ async fn a_shared_file_opens_nothing_beside_it() {
     ] {
         assert_eq!(member.call(operation, argument).await.error().0, status, "{operation}");
     }
-    assert_eq!(member.call("search", json!({ "query": "txt" })).await.ok()["entries"], json!([]));
+    let found = member.call("search", json!({ "query": "txt" })).await.ok();
+    assert_eq!((found["entries"].as_array().unwrap().len(), &found["entries"][0]["path"]), (1, &json!("/plan.txt")));
+    assert_eq!(member.call("search", json!({ "query": "secret" })).await.ok()["entries"], json!([]));
     assert_eq!(ana.paths("").await, ["/desk/", "/desk/plan.txt", "/desk/secret.txt"]);
 
     ana.call("/files/move", json!({ "from": "/desk/plan.txt", "to": "/done.txt" })).await.ok();

@@ -122,7 +122,7 @@ impl OwnedResources {
     fn value(&self, operation: &Operation, field: &str) -> Value {
         let refers_to_entry = operation.document.iter().any(|field| field.name == "path");
         match (operation.path.as_str(), field) {
-            ("/files/download" | "/files/thumbnail", "path") => json!("/secret.txt"),
+            ("/files/download" | "/files/text" | "/files/thumbnail", "path") => json!("/secret.txt"),
             ("/files/rewind", "to") => json!("2099-01-01T00:00:00Z"),
             ("/links/update" | "/links/revoke", "id") => self.link["id"].clone(),
             (_, "id") if refers_to_entry => self.file["id"].clone(),

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use onggi_search::index::{Changes, Document, Indexes, Limits};
-use onggi_search::words::{Query, terms};
+use onggi_search::read::Text;
+use onggi_search::words::Query;
 
 const VOCABULARY: usize = 500_000;
 const COMMIT_DOCUMENTS: usize = 500;
@@ -73,7 +74,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         text_bytes += text.len();
         let entry = number as u64;
         let document = Document { entry, stamp: 8 * entry, modified_ms: 1_800_000_000_000 + 1000 * entry };
-        changes.insert(entry, Some((document, terms(&text))));
+        changes.insert(entry, Some((document, Arc::new(Text { text, is_cut: false }))));
         if changes.len() == COMMIT_DOCUMENTS || number == documents {
             let started = Instant::now();
             index.commit(index.cursor().as_deref(), &std::mem::take(&mut changes), &number.to_string())?;
@@ -102,7 +103,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let query = Query::new(&words).ok_or("the query has no word")?;
         let [(cold, hits), (warm, _)] = [(); 2].map(|()| {
             let started = Instant::now();
-            let hits = index.find(&query).documents.len();
+            let hits = index.find(&query, started + Duration::from_secs(3600)).map_or(0, |found| found.documents.len());
             (started.elapsed(), hits)
         });
         println!("{name}: {hits} hits in {warm:.1?}, and {cold:.1?} with no dictionary in memory");

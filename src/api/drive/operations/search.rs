@@ -1,6 +1,7 @@
 //! `/files/search`: finds entries by words in their names, by their kind and by their date.
 
 pub mod contents;
+pub mod text;
 
 use axum::Json;
 use axum::extract::State;
@@ -37,7 +38,7 @@ enum Kind {
 
 #[derive(Deserialize, ToSchema)]
 pub struct Search {
-    /// Words that must all be in the name. It may be empty if there is another condition.
+    /// Words, and phrases in quotes, that must all be in the name. It may be empty if there is another condition.
     query: String,
     /// The folder to search. Default: the root.
     #[serde(default)]

@@ -30,9 +30,9 @@ struct Size {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Revision {
+pub(super) struct Revision {
     /// Default: the current revision.
-    rev: Option<String>,
+    pub rev: Option<String>,
 }
 
 #[derive(Deserialize, IntoParams)]

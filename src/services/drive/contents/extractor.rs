@@ -1,9 +1,11 @@
-//! Extracts the text of a stored file. This module decides which files have text, runs the child process for PDFs and
-//! office files, and caches its results. Plain text is only decoded, without a sandbox: decoding takes linear time, and
+//! Extracts the text of a stored file. This module reads the file, runs the child process for all formats that need a
+//! parser, and caches its results. Plain text is only decoded, without a sandbox: decoding takes linear time, and
 //! starting a process would take far longer.
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -15,7 +17,8 @@ use onggi_cluster::id::{EntryId, OwnerKey};
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_search::index::Document;
-use onggi_search::{TEXT_BYTES_MAX, office, plain};
+use onggi_search::read::plain::Decoder;
+use onggi_search::read::{Format, Text};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use rustix::process::Signal;
@@ -26,49 +29,45 @@ use crate::drive::entries::Entry;
 use crate::drive::revisions::{StoredFile, stored_content};
 use crate::drive::{DriveService, sandbox};
 
-/// The first argument of the process. For a PDF, the path of the program follows.
+/// The first argument of the process. The format follows, and for a PDF the path of the program.
 const COMMAND: &str = "extract-text";
-/// Limit for PDFs and office files, which are held in memory whole.
+/// The formats that the process reads itself, by their arguments.
+const PARSED: [(&str, Format); 3] = [("office", Format::Office), ("html", Format::Html), ("mail", Format::Mail)];
+/// The arguments for the text of a PDF in the order of drawing, and of reading.
+const PDF_AS_DRAWN: &str = "pdf-as-drawn";
+const PDF_AS_READ: &str = "pdf";
+/// The exit code of a process that has left out text.
+const CUT: u8 = 78;
+/// Limit for the files that a process reads, which are held in memory whole.
 const SOURCE_BYTES_MAX: u64 = 64 << 20;
+/// The first read of a file takes this much, which is all of most texts.
+const FIRST_READ_BYTES: u64 = 64 << 10;
+/// Larger pictures, videos and sounds are not opened at all, which saves a seek for each.
+const MEDIA_BYTES_MAX: u64 = 1 << 20;
 /// The cache's overhead for an item, besides its text.
 const ITEM_BYTES: u64 = 256;
 /// The bit that is set in a document's stamp if its file could not be read, so that a sweep tries it again.
 pub(super) const UNREAD: u64 = 1;
 
-const OFFICE: &str = "docx docm dotx xlsx xlsm xltx pptx pptm ppsx potx odt ods odp odg ott ots otp hwpx";
-const PLAIN: &str = "txt text md markdown rst adoc org tex csv tsv log json xml html htm yaml yml toml ini conf srt vtt \
-                     sql sh py js ts css rs go java kt c h cpp cs rb php swift";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
-    Plain = 0,
-    Office = 1,
-    Pdf = 2,
-}
-
-impl Format {
-    /// Detects a file's format. The extension takes precedence, because many clients send no media type, or the same
-    /// one for all files.
-    fn detect(name: &str, media_type: &str) -> Option<Self> {
-        let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
-        let is_in = |list: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(extension));
-        if is_in(OFFICE) {
-            Some(Self::Office)
-        } else if is_in("pdf") || media_type == "application/pdf" {
-            Some(Self::Pdf)
-        } else {
-            (is_in(PLAIN) || media_type.starts_with("text/")).then_some(Self::Plain)
-        }
-    }
-}
-
-/// The newest revision of a file that may have text.
+/// A revision of a file that may have text.
 pub(super) struct TextSource {
     pub file: StoredFile,
+    claimed: Format,
+}
+
+/// The beginning of a file that has text.
+pub(super) struct Head {
     pub format: Format,
+    bytes: Vec<u8>,
 }
 
 impl TextSource {
+    pub(super) fn new(file: StoredFile) -> Self {
+        let media_type = file.revision.headers.content_type.as_deref().unwrap_or_default();
+        Self { claimed: Format::claimed(name_of(&file.entry), media_type), file }
+    }
+
+    /// Returns the newest revision of a file, unless it cannot have text.
     pub(super) fn from_entry(
         view: &dyn MetadataView,
         tree: TreeSpace,
@@ -76,18 +75,57 @@ impl TextSource {
     ) -> onggi_cluster::Result<Option<Self>> {
         let Some(file) = entry.record.file() else { return Ok(None) };
         let media_type = file.head.headers.content_type.as_deref().unwrap_or_default();
-        let Some(format) = Format::detect(name_of(&entry), media_type) else { return Ok(None) };
+        let is_media = ["image/", "video/", "audio/"].iter().any(|kind| media_type.starts_with(kind));
+        if is_media && file.head.bytes > MEDIA_BYTES_MAX {
+            return Ok(None);
+        }
         let revision = file.head.clone();
         let content = stored_content(view, tree.0.owner, &file.head)?;
-        Ok(Some(Self { file: StoredFile { entry, revision, tree, content }, format }))
+        Ok(Some(Self::new(StoredFile { entry, revision, tree, content })))
     }
 
-    /// Returns the file's document for the index. Its stamp changes with the revision and the format, but not with a
-    /// move.
+    /// Returns the file's document for the index. Its stamp changes with the revision and the format that the name
+    /// claims, but not with a move.
     pub(super) fn document(&self) -> Document {
         let revision = &self.file.revision;
-        let stamp = (revision.rev << 3) | ((self.format as u64) << 1);
+        let stamp = (revision.rev << 4) | ((self.claimed as u64) << 1);
         Document { entry: self.file.entry.record.id.0, stamp, modified_ms: revision.modified_ms }
+    }
+
+    /// Reads the beginning of the file. Returns `None` if the file has no text.
+    pub(super) async fn head(&self, drive: &DriveService) -> Result<Option<Head>, BoxError> {
+        let mut bytes = Vec::<u8>::new();
+        let sink = |piece: &[u8]| bytes.write_all(piece);
+        copy(drive, &self.file, self.file.revision.bytes.min(FIRST_READ_BYTES), sink).await?;
+        Ok(Format::detect(&bytes, self.claimed).map(|format| Head { format, bytes }))
+    }
+
+    /// Returns a range of a plain file's text, and the name of its encoding.
+    pub(super) async fn decode(
+        &self,
+        drive: &DriveService,
+        head: Head,
+        wanted: Range<usize>,
+    ) -> Result<(Text, &'static str), BoxError> {
+        let mut decoder = Decoder::new(&head.bytes, wanted);
+        let rest = head.bytes.len() as u64..self.file.revision.bytes.min(decoder.source_bytes_max());
+        let is_cut = rest.end < self.file.revision.bytes;
+        decoder.push(&head.bytes);
+        if !rest.is_empty() {
+            let mut pieces = drive.read_file(&self.file, rest).await?.into_pieces();
+            while !decoder.is_full() {
+                let Some(piece) = pieces.next().await else { break };
+                let piece = piece?;
+                let push = move || {
+                    decoder.push(&piece[..]);
+                    decoder
+                };
+                decoder = run_blocking(push).await?;
+            }
+        }
+        let (mut text, encoding) = run_blocking(move || decoder.finish()).await?;
+        text.is_cut |= is_cut;
+        Ok((text, encoding))
     }
 
     fn key(&self) -> Key {
@@ -106,22 +144,25 @@ type Key = (OwnerKey, EntryId, u64, [u8; 16]);
 #[derive(Clone)]
 struct ByLength;
 
-impl Weighter<Key, Arc<str>> for ByLength {
-    fn weight(&self, _: &Key, text: &Arc<str>) -> u64 {
-        ITEM_BYTES + text.len() as u64
+impl Weighter<Key, (Format, Arc<Text>)> for ByLength {
+    fn weight(&self, _: &Key, (_, text): &(Format, Arc<Text>)) -> u64 {
+        ITEM_BYTES + text.text.capacity() as u64
     }
 }
 
 pub(super) struct Extractor {
     job_bytes: u64,
-    extracted: Cache<Key, Arc<str>, ByLength>,
+    /// No more of a file's text is searched.
+    pub text_bytes_max: usize,
+    extracted: Cache<Key, (Format, Arc<Text>), ByLength>,
     pdf_warning: Once,
 }
 
 impl Extractor {
-    pub(super) fn new(job_bytes: u64, cache_bytes: u64) -> Self {
-        // With so few items the cache has one shard, in which the longest text fits.
-        Self { job_bytes, extracted: Cache::with_weighter(32, cache_bytes, ByLength), pdf_warning: Once::new() }
+    pub(super) fn new(job_bytes: u64, cache_bytes: u64, text_bytes_max: usize) -> Self {
+        // With so few items the cache has one shard, in which a long text fits.
+        let extracted = Cache::with_weighter(32, cache_bytes, ByLength);
+        Self { job_bytes, text_bytes_max, extracted, pdf_warning: Once::new() }
     }
 
     /// Warns that PDFs cannot be searched. It logs only once, because the cause is the same for all PDFs.
@@ -131,48 +172,71 @@ impl Extractor {
         });
     }
 
-    pub(super) fn cached(&self, source: &TextSource) -> Option<Arc<str>> {
+    pub(super) fn cached(&self, source: &TextSource) -> Option<(Format, Arc<Text>)> {
         self.extracted.get(&source.key())
     }
 
-    /// Returns the text of a file. For a damaged or huge file, it returns what can be read, which may be nothing. An
-    /// error may be temporary. Unless the file is plain text, the caller must hold a slot.
-    pub(super) async fn text(&self, drive: &DriveService, source: &TextSource) -> Result<Arc<str>, BoxError> {
+    /// Returns the text of a file that is not plain. For a damaged or huge file, it returns what can be read, which may
+    /// be nothing. An error may be temporary. The caller must hold a slot.
+    pub(super) async fn extract(
+        &self,
+        drive: &DriveService,
+        source: &TextSource,
+        format: Format,
+    ) -> Result<Arc<Text>, BoxError> {
+        let unread = || Arc::new(Text { text: String::new(), is_cut: true });
         let bytes = source.file.revision.bytes;
-        if source.format == Format::Plain {
-            let mut read = Vec::<u8>::new();
-            let sink = |piece: &[u8]| read.write_all(piece);
-            copy(drive, &source.file, bytes.min(TEXT_BYTES_MAX as u64), sink).await?;
-            return Ok(run_blocking(move || Arc::<str>::from(plain::text(&read))).await?);
-        }
-        let mut arguments = vec![OsString::from(COMMAND)];
-        if source.format == Format::Pdf {
-            let Some(program) = sandbox::find_program("pdftotext") else {
-                self.warn_of_pdfs("pdftotext is not in PATH; install poppler-utils and poppler-data");
-                return Ok(Arc::from(""));
-            };
-            arguments.push(program.into());
-        }
         if bytes > SOURCE_BYTES_MAX.min(self.job_bytes / 3) {
-            return Ok(Arc::from(""));
+            return Ok(unread());
         }
+        let parsed = PARSED.iter().find(|(_, parsed)| *parsed == format);
+        let arguments = match parsed {
+            Some((name, _)) => vec![OsString::from(name)],
+            None => {
+                let Some(program) = sandbox::find_program("pdftotext") else {
+                    self.warn_of_pdfs("pdftotext is not in PATH; install poppler-utils and poppler-data");
+                    return Ok(unread());
+                };
+                vec![OsString::from(PDF_AS_DRAWN), program.into()]
+            }
+        };
         let input = sandbox::file_in_memory()?;
         let mut offset = 0_u64;
         let sink = |piece: &[u8]| input.write_all_at(piece, offset).map(|()| offset += piece.len() as u64);
         copy(drive, &source.file, bytes, sink).await?;
-        let (status, output) = sandbox::run(arguments, input, self.job_bytes - bytes).await?;
+        let mut text = self.run_process(&arguments, &input, bytes).await?;
+        if format == Format::Pdf && !text.text.trim().is_empty() && 2 * text.text.len() < self.text_bytes_max {
+            let as_read = self.run_process(&[OsString::from(PDF_AS_READ), arguments[1].clone()], &input, bytes).await?;
+            text = run_blocking(move || Text::from_pdf(text, &as_read)).await?;
+        }
+        text.truncate(self.text_bytes_max);
+        text.text.shrink_to_fit();
+        let text = Arc::new(text);
+        self.extracted.insert(source.key(), (format, text.clone()));
+        Ok(text)
+    }
+
+    async fn run_process(&self, arguments: &[OsString], input: &File, input_bytes: u64) -> Result<Text, BoxError> {
+        let mut input = input.try_clone()?;
+        input.rewind()?;
+        let arguments = [&[OsString::from(COMMAND)], arguments].concat();
+        let (status, output) = sandbox::run(arguments, input, self.job_bytes - input_bytes).await?;
         // The machine is short of memory or the server is stopping, which says nothing about the file.
         if [Signal::KILL, Signal::TERM, Signal::INT].iter().any(|signal| status.signal() == Some(signal.as_raw())) {
             return Err("the process that extracts text was stopped".into());
         }
-        if status.code() == Some(sandbox::NOT_CONFINED.into()) {
+        let is_unconfined = status.code() == Some(sandbox::NOT_CONFINED.into());
+        if is_unconfined {
             self.warn_of_pdfs("pdftotext runs only with Landlock; enable it in the kernel (Linux 5.13)");
         }
-        let mut written = vec![0; output.metadata()?.len().min(TEXT_BYTES_MAX as u64) as usize];
+        let output_bytes = output.metadata()?.len() as usize;
+        let mut written = vec![0; output_bytes.min(self.text_bytes_max)];
         output.read_exact_at(&mut written, 0)?;
-        let text = Arc::<str>::from(String::from_utf8_lossy(&written));
-        self.extracted.insert(source.key(), text.clone());
-        Ok(text)
+        // Any other signal means that the process has reached a limit of the sandbox.
+        let is_stopped = is_unconfined || status.signal().is_some() || status.code() == Some(CUT.into());
+        let is_cut = is_stopped || output_bytes > written.len();
+        let text = String::from_utf8(written).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into());
+        Ok(Text { text, is_cut })
     }
 }
 
@@ -195,15 +259,18 @@ async fn copy(
 /// is started.
 pub fn run_if_requested() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    (arguments.next()? == COMMAND).then(|| run(arguments.next()).unwrap_or(ExitCode::FAILURE))
+    (arguments.next()? == COMMAND).then(|| run(arguments.next(), arguments.next()).unwrap_or(ExitCode::FAILURE))
 }
 
-fn run(program: Option<OsString>) -> anyhow::Result<ExitCode> {
+fn run(format: Option<OsString>, program: Option<OsString>) -> anyhow::Result<ExitCode> {
+    let name = format.unwrap_or_default();
     if let Some(program) = program {
-        return sandbox::exec_confined(Path::new(&program), "-q -enc UTF-8 - -");
+        let arguments = if name == PDF_AS_DRAWN { "-q -enc UTF-8 -raw - -" } else { "-q -enc UTF-8 - -" };
+        return sandbox::exec_confined(Path::new(&program), arguments);
     }
-    let text = office::text(&sandbox::confined_input()?);
-    io::stdout().write_all(text.as_bytes())?;
+    let Some((_, format)) = PARSED.iter().find(|(known, _)| name == *known) else { return Ok(ExitCode::FAILURE) };
+    let text = Text::extract(&sandbox::confined_input()?, *format);
+    io::stdout().write_all(text.text.as_bytes())?;
     io::stdout().flush()?;
-    Ok(ExitCode::SUCCESS)
+    Ok(if text.is_cut { ExitCode::from(CUT) } else { ExitCode::SUCCESS })
 }

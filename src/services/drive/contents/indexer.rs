@@ -4,6 +4,7 @@
 //! Invariant: a turn commits its documents together with its progress, so it may end at any point.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_cluster::id::{EntryId, UserId};
@@ -14,22 +15,22 @@ use onggi_cluster::metadata::tree::query::{ChangesAfter, TreeEvent};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{account, tree};
 use onggi_search::index::{Changes, Document, Index};
-use onggi_search::{TEXT_BYTES_MAX, words};
+use onggi_search::read::{Format, Text};
 use tokio::time::{Instant, timeout};
 
 use crate::drive::DriveService;
-use crate::drive::contents::extractor::{Format, TextSource, UNREAD};
+use crate::drive::contents::extractor::{TextSource, UNREAD};
 use crate::drive::contents::progress::{DriveState, Progress};
 use crate::drive::contents::{ContentSearch, run_blocking};
 use crate::drive::entries::Entry;
 use crate::drive::feed::tree_version;
 use crate::{BoxError, Result, Services};
 
-/// A turn starts no further file after this time, or once it has `TURN_BYTES` of terms.
+/// A turn starts no further file after this time, or once it has `TURN_BYTES` of text.
 const TURN_TIME: Duration = Duration::from_secs(1);
-const TURN_BYTES: usize = 8 << 20;
-/// The memory needed per byte of text, which is held as bytes, as characters, and as a set of terms.
-const TERMS_MEMORY_FACTOR: u64 = 10;
+const TURN_BYTES: usize = 4 << 20;
+/// The memory needed per byte of a plain file, whose text grows while it is decoded.
+const TEXT_MEMORY_FACTOR: u64 = 3;
 const FILE_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// The shortest pause between two sweeps of a drive. Each sweep looks up all documents of the drive.
@@ -223,37 +224,40 @@ impl Turn<'_> {
         Ok(true)
     }
 
-    /// Indexes one file. A file that cannot be read gets a document without terms, so that it does not hold up the
+    /// Indexes one file. A file that cannot be read gets a document without text, so that it does not hold up the
     /// others.
     async fn index_file(&mut self, entry: u64, source: Option<TextSource>) -> Result<()> {
         let Some(source) = source else {
             self.changes.insert(entry, None);
             return Ok(());
         };
-        let shared = &self.search.0;
-        let memory_bytes = match source.format {
-            Format::Plain => TERMS_MEMORY_FACTOR * source.file.revision.bytes.min(TEXT_BYTES_MAX as u64),
-            Format::Office | Format::Pdf => shared.slots.charged_bytes(),
-        };
-        // Memory is reserved before the slot, as for a thumbnail, so that no holder of a slot waits for memory.
-        let _memory = shared.shares.reserve_in_background(memory_bytes).await;
-        let text = {
-            let _slot = if source.format == Format::Plain { None } else { Some(shared.slots.for_indexing().await) };
-            timeout(FILE_TIME_MAX, shared.extractor.text(self.drive, &source)).await
-        };
         let mut document = source.document();
-        let mut terms = String::new();
-        match text.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(text) => terms = run_blocking(move || words::terms(&text)).await?,
-            Err(error) => {
-                tracing::debug!(%error, entry, "a file is indexed later");
-                document.stamp |= UNREAD;
-                self.progress.swept = None;
-            }
-        }
-        self.bytes += terms.len();
-        self.changes.insert(entry, Some((document, terms)));
+        let text = self.text_of(&source).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, entry, "a file is indexed later");
+            document.stamp |= UNREAD;
+            self.progress.swept = None;
+            Arc::new(Text { text: String::new(), is_cut: true })
+        });
+        self.bytes += text.text.len();
+        self.changes.insert(entry, Some((document, text)));
         Ok(())
+    }
+
+    async fn text_of(&self, source: &TextSource) -> Result<Arc<Text>, BoxError> {
+        let shared = &self.search.0;
+        let Some(head) = timeout(FILE_TIME_MAX, source.head(self.drive)).await?? else { return Ok(Arc::default()) };
+        if head.format == Format::Plain {
+            let bytes_max = shared.extractor.text_bytes_max;
+            let memory_bytes = TEXT_MEMORY_FACTOR * source.file.revision.bytes.min(bytes_max as u64);
+            let _memory = shared.shares.reserve_in_background(memory_bytes).await;
+            let (mut text, _) = timeout(FILE_TIME_MAX, source.decode(self.drive, head, 0..bytes_max)).await??;
+            text.text.shrink_to_fit();
+            return Ok(Arc::new(text));
+        }
+        // Memory is reserved before the slot, as for a thumbnail, so that no holder of a slot waits for memory.
+        let _memory = shared.shares.reserve_in_background(shared.slots.charged_bytes()).await;
+        let _slot = shared.slots.for_indexing().await;
+        timeout(FILE_TIME_MAX, shared.extractor.extract(self.drive, source, head.format)).await?
     }
 
     async fn sweep_if_due(&mut self, owner: UserId, state: &DriveState) -> Result<NextTurn> {

@@ -1,11 +1,11 @@
 //! Answers a search from the indexes, the trees and the files.
 //!
-//! Invariant: the hits, their order, the cursor and `is_indexing` depend only on files that the person may read now. So
+//! Invariant: the hits, their order, the cursor, `partly_searched` and `is_indexing` depend only on files that the person may read now. So
 //! there is no relevance score, which would weigh words by other files, and no limit on the candidates that are
 //! checked.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::{Walk, WalkPage};
 use onggi_cluster::metadata::tree::{self, EntryRecord};
-use onggi_search::index::{Document, Found};
+use onggi_search::index::{Document, Found, PART_BYTES_MAX};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
-use crate::drive::contents::extractor::{Format, TextSource, name_of};
+use crate::drive::contents::extractor::{TextSource, name_of};
 use crate::drive::contents::progress::Progress;
+use crate::drive::contents::reading::READING_BYTES;
 use crate::drive::contents::schedule::Lane;
 use crate::drive::contents::{ContentSearch, Query, run_blocking};
 use crate::drive::entries::Entry;
@@ -32,9 +33,9 @@ use crate::{BoxError, Error, Result, Services};
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
 /// The time limit for reading the context lines of all hits on a page.
 const CONTEXT_TIME_MAX: Duration = Duration::from_secs(2);
-/// The buffer memory that is reserved for reading the context lines.
-const CONTEXT_BYTES: u64 = 8 << 20;
-/// The buffer memory that is reserved for a lookup, for a term dictionary that is not in the cache.
+/// The most files that an answer names as not read to their end.
+const PARTLY_SEARCHED_MAX: usize = 5;
+/// The buffer memory that is reserved for a lookup, for positions and for a term dictionary that is not in the cache.
 const LOOKUP_BYTES: u64 = 16 << 20;
 /// Candidates that are checked, and entries that are listed, in one read.
 const CHECK_BATCH_SIZE: usize = 200;
@@ -58,7 +59,7 @@ pub struct ContentSearchRequest {
     pub filter: EntryFilter,
     pub after: Option<Rank>,
     pub limit: usize,
-    /// Whether to start processes to get the context lines of PDFs and office files whose text is not cached.
+    /// Whether to start processes to get the context lines of files whose extracted text is not cached.
     pub waits_for_context: bool,
 }
 
@@ -66,6 +67,8 @@ pub struct ContentSearchRequest {
 pub struct Hits {
     pub hits: Vec<Hit>,
     pub next: Option<Rank>,
+    /// The newest files that are no hits but were not read to their end, with the first page. They have no context.
+    pub partly_searched: Vec<Hit>,
     pub is_indexing: bool,
 }
 
@@ -110,6 +113,13 @@ struct Scope {
 /// The best hits so far: at most one page and one more hit.
 type BestHits = BTreeMap<Rank, (Actor, TextSource)>;
 
+/// Which candidates to keep. One more than `limit` is kept, which tells whether there are more.
+#[derive(Clone, Copy)]
+struct Wanted<'a> {
+    filter: &'a EntryFilter,
+    limit: usize,
+}
+
 impl ContentSearch {
     pub fn search<'a>(
         &'a self,
@@ -122,6 +132,8 @@ impl ContentSearch {
             let drives = Vec::from_iter(scopes(services, actor, request.folder.clone()).await?);
             let Some(query) = &request.query else { return Ok(Hits::default()) };
             let mut best = BestHits::new();
+            let mut partly_searched = BestHits::new();
+            let mut offsets = HashMap::new();
             let mut is_indexing = false;
             for drives in drives.chunks(CONCURRENT_DRIVES) {
                 let mut lookups = Vec::new();
@@ -132,6 +144,7 @@ impl ContentSearch {
                 let found = try_join_all(lookups).await?;
                 drop(memory);
                 let mut searched = Vec::new();
+                let mut cut = Vec::new();
                 for ((owner, scopes), found) in drives.iter().zip(&found) {
                     let done_seq =
                         found.cursor.as_deref().and_then(Progress::parse).map_or(0, |progress| progress.done_seq());
@@ -141,10 +154,19 @@ impl ContentSearch {
                             self.enqueue(*owner, Lane::Searched);
                         }
                         searched.push((scope, found.documents.as_slice()));
+                        if request.after.is_none() && !found.cut.is_empty() {
+                            cut.push((scope, found.cut.as_slice()));
+                        }
                     }
+                    offsets.extend(found.offsets.iter().map(|(entry, offset)| ((*owner, *entry), *offset)));
                 }
+                let wanted = Wanted { filter: &request.filter, limit: request.limit };
                 for batch in searched.chunks(CONCURRENT_SCOPES) {
-                    keep_best(&services.drive, batch, &request, &mut best).await?;
+                    keep_best(&services.drive, batch, wanted, &mut best).await?;
+                }
+                let wanted = Wanted { limit: PARTLY_SEARCHED_MAX - 1, ..wanted };
+                for batch in cut.chunks(CONCURRENT_SCOPES) {
+                    keep_best(&services.drive, batch, wanted, &mut partly_searched).await?;
                 }
             }
             let mut next = None;
@@ -153,8 +175,11 @@ impl ContentSearch {
                 next = best.keys().next().copied();
             }
             let page: Vec<(Actor, TextSource)> = best.into_values().rev().collect();
-            let hits = self.with_context(&services.drive, query, page, request.waits_for_context).await?;
-            Ok(Hits { hits, next, is_indexing })
+            let hits = self.with_context(&services.drive, query, page, &offsets, request.waits_for_context).await?;
+            let without_context =
+                |(actor, source): (Actor, TextSource)| Hit { actor, entry: source.file.entry, context: None };
+            let partly_searched = partly_searched.into_values().rev().map(without_context).collect();
+            Ok(Hits { hits, next, partly_searched, is_indexing })
         })
     }
 
@@ -168,46 +193,50 @@ impl ContentSearch {
     ) -> Result<Found> {
         let index = self.index_of(services, owner);
         let query = query.clone();
+        let deadline = std::time::Instant::now() + LOOKUP_TIME_MAX;
         let lookup = async {
             let permit = self.0.disks.current().lookups.clone().acquire_owned().await;
             let find = move || {
                 let _permit = permit;
-                let mut found = index.find(&query);
+                let mut found = index.find(&query, deadline)?;
                 found.documents.retain(|document| after.is_none_or(|after| Rank::new(owner, document) < after));
                 found.documents.sort_unstable_by_key(|document| Reverse(Rank::new(owner, document)));
-                found
+                found.cut.sort_unstable_by_key(|document| Reverse(Rank::new(owner, document)));
+                Some(found)
             };
             run_blocking(find).await
         };
-        timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| crate::Error::SearchIndexBusy)?
+        let found = timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| Error::SearchIndexBusy)??;
+        found.ok_or(Error::SearchIndexBusy)
     }
 
-    /// Adds the context line to each hit, and drops files whose text turns out not to match.
+    /// Adds the context line to each hit. `offsets` has the parts of long texts that match, by owner and entry.
     async fn with_context(
         &self,
         drive: &DriveService,
         query: &Query,
         found: Vec<(Actor, TextSource)>,
+        offsets: &HashMap<(UserId, u64), usize>,
         waits_for_context: bool,
     ) -> Result<Vec<Hit>> {
         if found.is_empty() {
             return Ok(Vec::new());
         }
-        let _memory = ticket::reserve(CONTEXT_BYTES).await?;
+        let _memory = ticket::reserve(READING_BYTES).await?;
         let deadline = Instant::now() + CONTEXT_TIME_MAX;
         let mut reading = Vec::new();
-        for (_, source) in &found {
-            reading.push(timeout_at(deadline, self.context_line(drive, query, source, waits_for_context)));
+        for (actor, source) in &found {
+            let offset = offsets.get(&(actor.principal.user, source.document().entry)).copied().unwrap_or(0);
+            reading.push(timeout_at(deadline, self.context_line(drive, query, source, offset, waits_for_context)));
         }
         let lines = join_all(reading).await;
         let mut hits = Vec::new();
         for ((actor, source), line) in found.into_iter().zip(lines) {
-            let context = match line {
-                Ok(Ok(None)) => continue,
-                Ok(Ok(line)) => line,
-                Ok(Err(_)) | Err(_) => None,
-            };
-            hits.push(Hit { actor, entry: source.file.entry, context });
+            hits.push(Hit {
+                actor,
+                entry: source.file.entry,
+                context: line.ok().and_then(std::result::Result::ok).flatten(),
+            });
         }
         Ok(hits)
     }
@@ -217,23 +246,14 @@ impl ContentSearch {
         drive: &DriveService,
         query: &Query,
         source: &TextSource,
+        offset: usize,
         waits_for_context: bool,
     ) -> Result<Option<String>, BoxError> {
-        let shared = &self.0;
+        let part = self.excerpt(drive, source, offset..offset + PART_BYTES_MAX, waits_for_context).await?;
+        let Some(part) = part else { return Ok(None) };
         let query = query.clone();
-        let cached = shared.extractor.cached(source);
-        let needs_process = cached.is_none() && source.format != Format::Plain;
-        if needs_process && !waits_for_context {
-            return Err("the text is not in memory".into());
-        }
-        let permits = if needs_process { &shared.hit_processes } else { &shared.hit_reads };
-        let _permit = permits.acquire().await?;
-        let _slot = if needs_process { Some(shared.slots.for_request().await) } else { None };
-        let text = match cached {
-            Some(text) => text,
-            None => shared.extractor.text(drive, source).await?,
-        };
-        Ok(run_blocking(move || query.line_in(&text)).await?)
+        let _permit = self.0.hit_lines.acquire().await?;
+        Ok(run_blocking(move || query.line_in(&part.text.text)).await?)
     }
 }
 
@@ -242,14 +262,14 @@ impl ContentSearch {
 async fn keep_best(
     drive: &DriveService,
     scopes: &[(&Scope, &[Document])],
-    request: &ContentSearchRequest,
+    wanted: Wanted<'_>,
     best: &mut BestHits,
 ) -> Result<()> {
-    let last = if best.len() > request.limit { best.keys().next().copied() } else { None };
+    let last = if best.len() > wanted.limit { best.keys().next().copied() } else { None };
     let mut checks = Vec::new();
     for &(scope, candidates) in scopes {
         let ahead = candidates.partition_point(|document| Some(scope.rank_of(document)) > last);
-        checks.push(scope.first_hits(drive, &candidates[..ahead], request));
+        checks.push(scope.first_hits(drive, &candidates[..ahead], wanted));
     }
     let checked = join_all(checks).await;
     for (&(scope, _), sources) in scopes.iter().zip(checked) {
@@ -261,7 +281,7 @@ async fn keep_best(
         for source in sources {
             // A file may be in several shares.
             best.entry(scope.rank_of(&source.document())).or_insert((scope.actor.clone(), source));
-            if best.len() > request.limit + 1 {
+            if best.len() > wanted.limit + 1 {
                 best.pop_first();
             }
         }
@@ -298,7 +318,7 @@ impl Scope {
         &self,
         drive: &DriveService,
         candidates: &[Document],
-        request: &ContentSearchRequest,
+        wanted: Wanted<'_>,
     ) -> Result<Vec<TextSource>> {
         let totals = self.top.record.totals();
         let listing_cost = (totals.files + totals.folders) as usize / LISTED_PER_CHECK;
@@ -306,8 +326,8 @@ impl Scope {
         let (first, rest) = candidates.split_at(before_listing.min(candidates.len()));
         let mut sources = Vec::new();
         let mut narrowed = Vec::new();
-        self.check(drive, first, request, &mut sources).await?;
-        if sources.len() > request.limit {
+        self.check(drive, first, wanted, &mut sources).await?;
+        if sources.len() > wanted.limit {
             return Ok(sources);
         }
         if rest.len() > listing_cost {
@@ -316,7 +336,7 @@ impl Scope {
         } else {
             narrowed.extend_from_slice(rest);
         }
-        self.check(drive, &narrowed, request, &mut sources).await?;
+        self.check(drive, &narrowed, wanted, &mut sources).await?;
         Ok(sources)
     }
 
@@ -325,14 +345,14 @@ impl Scope {
         &self,
         drive: &DriveService,
         candidates: &[Document],
-        request: &ContentSearchRequest,
+        wanted: Wanted<'_>,
         sources: &mut Vec<TextSource>,
     ) -> Result<()> {
         let top = self.top.record.id;
         for batch in candidates.chunks(CHECK_BATCH_SIZE) {
             let batch = batch.to_vec();
-            let filter = request.filter.clone();
-            let missing = request.limit + 1 - sources.len();
+            let filter = wanted.filter.clone();
+            let missing = wanted.limit + 1 - sources.len();
             if missing == 0 {
                 break;
             }

@@ -4,6 +4,7 @@
 use std::cmp::Ordering;
 
 use onggi_services::drive::name;
+use onggi_services::drive::search::fold;
 use serde::{Deserialize, Serialize};
 
 use crate::compat::google::google_metadata::{FOLDER_TYPE, GoogleFile};
@@ -118,7 +119,7 @@ impl Condition {
             // These decide what is listed, so all files match.
             Self::Parent(_) | Self::Trashed(_) => true,
             Self::Text(TextField::Name, TextOperator::Equals, text) => text == folded_name,
-            Self::Text(TextField::Name, TextOperator::Contains, text) => folded_name.contains(text.as_str()),
+            Self::Text(TextField::Name, TextOperator::Contains, text) => fold(folded_name).contains(&fold(text)),
             Self::Text(TextField::MimeType, TextOperator::Equals, text) => *text == file.mime_type,
             Self::Text(TextField::MimeType, TextOperator::Contains, text) => file.mime_type.contains(text.as_str()),
             Self::Time(field, operator, time) => {

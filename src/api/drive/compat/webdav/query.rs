@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use onggi_formats::http::timestamp::parse_http_date;
 use onggi_services::drive::name;
+use onggi_services::drive::search::fold;
 
 use crate::compat::webdav::document::{DAV, Node};
 use crate::compat::webdav::not_implemented;
@@ -237,7 +238,7 @@ impl Condition {
             return Err(DriveError::invalid(format!("a literal can have {LITERAL_BYTES_MAX} bytes")));
         }
         match (node.is("like"), field.value(&literal)?) {
-            (true, Value::Text(text)) => Ok(Self::Like(field, pattern(&text))),
+            (true, Value::Text(text)) => Ok(Self::Like(field, pattern(&fold(&text)))),
             (true, Value::Number(_)) => Err(not_implemented("`like` is only for texts")),
             (false, value) => Ok(Self::Compare(field, orderings, value)),
         }
@@ -249,7 +250,9 @@ impl Condition {
             Self::Any(any) => any.iter().any(|condition| condition.holds(value_of)),
             Self::Not(other) => !other.holds(value_of),
             Self::Compare(field, orderings, value) => orderings.contains(&value_of(*field).cmp(value)),
-            Self::Like(field, pattern) => matches!(value_of(*field), Value::Text(text) if is_like(&text, pattern)),
+            Self::Like(field, pattern) => {
+                matches!(value_of(*field), Value::Text(text) if is_like(&fold(&text), pattern))
+            }
         }
     }
 

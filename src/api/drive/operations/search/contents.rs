@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
 use onggi_formats::reason::Reason;
-use onggi_services::drive::contents::Query;
 use onggi_services::drive::contents::lookup::{ContentSearchRequest, Hit, Rank};
+use onggi_services::drive::contents::{ContentSearch, Query};
 use onggi_services::drive::name::{QUERY, QUERY_WORDS};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,7 +23,7 @@ const PAGE_HITS_MAX: usize = 100;
 
 #[derive(Deserialize, ToSchema)]
 pub struct SearchContents {
-    /// Words that must all be in the file.
+    /// Words, and phrases in quotes, that must all be in the file.
     query: String,
     /// The folder to search. Without it and without `root`: your drive, and all that is shared with you.
     path: Option<String>,
@@ -40,7 +40,7 @@ pub struct SearchContents {
     limit: Option<usize>,
     /// For the next page of the same search.
     cursor: Option<String>,
-    /// Wait up to 2 s for the lines of PDFs and office files whose text is not in the server's memory.
+    /// Wait up to 2 s for the lines of PDFs, office files, HTML and mail whose text is not in the server's memory.
     #[serde(default)]
     wait_for_context: bool,
 }
@@ -51,6 +51,9 @@ pub struct FoundContents {
     hits: Vec<HitJson>,
     has_more: bool,
     cursor: Option<String>,
+    /// Files that are no hits, but that were not read to their end and so may have the words. Only the first page names
+    /// them, and only the five newest.
+    partly_searched: Vec<HitJson>,
     /// Some of the files are not indexed yet, so a later search may find more.
     indexing: bool,
 }
@@ -60,8 +63,7 @@ pub struct HitJson {
     entry: EntryJson,
     /// The shared folder or file to which the entry's path is relative. `null` in your own drive.
     root: Option<String>,
-    /// The line with the first word, as plain text. `null` if the file was not read: see `wait_for_context`.
-    /// Such a file may have only the parts of a Korean, Chinese or Japanese word.
+    /// The line that matches best, as plain text. `null` if the file was not read: see `wait_for_context`.
     context: Option<String>,
 }
 
@@ -77,11 +79,7 @@ pub async fn search_contents(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(arguments): Document<SearchContents>,
 ) -> Result<Json<FoundContents>> {
-    let Some(contents) = api.contents() else {
-        let message =
-            Reason::ContentSearchOff.message("this server does not search contents: `drive.search_contents` is off");
-        return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message));
-    };
+    let contents = content_search(&api)?;
     QUERY.check(&arguments.query).and(QUERY_WORDS.check(&arguments.query)).map_err(onggi_services::Error::from)?;
     // The cursor is a place in the order of hits, so a forged one finds nothing else.
     let rank = |cursor: &str| Rank::parse(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not of a search"));
@@ -96,7 +94,16 @@ pub async fn search_contents(
     let found = contents.search(api.services(), &actor, search_request).await?;
     let hits = found.hits.into_iter().map(HitJson::from).collect();
     let cursor = found.next.map(Rank::text);
-    Ok(Json(FoundContents { hits, has_more: cursor.is_some(), cursor, indexing: found.is_indexing }))
+    let partly_searched = found.partly_searched.into_iter().map(HitJson::from).collect();
+    Ok(Json(FoundContents { hits, has_more: cursor.is_some(), cursor, partly_searched, indexing: found.is_indexing }))
+}
+
+pub(super) fn content_search(api: &DriveApi) -> Result<&ContentSearch> {
+    api.contents().ok_or_else(|| {
+        let message =
+            Reason::ContentSearchOff.message("this server does not search contents: `drive.search_contents` is off");
+        DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message)
+    })
 }
 
 impl From<Hit> for HitJson {

@@ -1,0 +1,138 @@
+//! Reads the text of a mail, or of all mails in an mbox file: the headers that mail programs show, the body, and the
+//! names and texts of the attachments.
+
+use mail_parser::mailbox::mbox::MessageIterator;
+use mail_parser::{Encoding, Message, MessageParser, MessagePart, MimeHeaders, PartType};
+
+use crate::read::{Format, Text, html, plain};
+use crate::words::PARAGRAPH;
+
+/// The most mails that are read inside each other.
+const DEPTH_MAX: usize = 8;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// Returns whether a text in lower case begins with the headers of a mail. A memo may begin with `From:` too, so unless
+/// the file claims to be a mail, it needs a header that only programs write.
+pub(super) fn is_mail(beginning: &str, is_claimed: bool) -> bool {
+    let lines = beginning.lines().skip(usize::from(beginning.starts_with("from ")));
+    let unfolded = lines.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with([' ', '\t']));
+    let names: Vec<&str> =
+        unfolded.map_while(|line| Some(line.split_once(':')?.0).filter(|name| !name.contains(' '))).collect();
+    let has = |name: &str| names.contains(&name);
+    if is_claimed {
+        return !names.is_empty();
+    }
+    (has("from") || has("return-path")) && (has("received") || has("message-id") || has("mime-version"))
+}
+
+pub(super) fn append(bytes: &[u8], text: &mut Text, depth: usize) {
+    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+        return append_mail(plain::decode(bytes, None).as_bytes(), text, depth);
+    }
+    if !bytes.starts_with(b"From ") {
+        return append_mail(bytes, text, depth);
+    }
+    for mail in MessageIterator::new(bytes).map_while(Result::ok) {
+        append_mail(mail.contents(), text, depth);
+    }
+}
+
+fn append_mail(bytes: &[u8], text: &mut Text, depth: usize) {
+    if let Some(message) = MessageParser::default().parse(bytes) {
+        append_message(&message, text, depth);
+    }
+}
+
+fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
+    if depth >= DEPTH_MAX || text.is_full() {
+        text.is_cut = true;
+        return;
+    }
+    append_header("Subject", message.subject(), text);
+    for (name, addresses) in
+        [("From", message.from()), ("To", message.to()), ("Cc", message.cc()), ("Bcc", message.bcc())]
+    {
+        let people = addresses.into_iter().flat_map(|addresses| addresses.iter());
+        let people: Vec<String> =
+            people.map(|one| one.name().into_iter().chain(one.address()).collect::<Vec<_>>().join(" ")).collect();
+        append_header(name, Some(&people.join(", ")), text);
+    }
+    let date = message
+        .date()
+        .map(|at| format!("{:04}-{:02}-{:02} {:02}:{:02}", at.year, at.month, at.day, at.hour, at.minute));
+    append_header("Date", date.as_deref(), text);
+    // The plain body is often only a note that the mail is in HTML, so both are read if they differ.
+    let mut last_body = String::new();
+    for (id, part) in (0_u32..).zip(&message.parts) {
+        if let Some(name) = part.attachment_name() {
+            append_header("Attachment", Some(name), text);
+        }
+        if message.html_body.contains(&id) || message.text_body.contains(&id) {
+            let mut body = Text::default();
+            append_part(message, part, &mut body, depth);
+            if !last_body.split_whitespace().eq(body.text.split_whitespace()) {
+                text.push(&body.text);
+                text.is_cut |= body.is_cut;
+            }
+            last_body = body.text;
+        } else {
+            append_part(message, part, text, depth);
+        }
+        text.separate(PARAGRAPH);
+    }
+}
+
+fn append_header(name: &str, value: Option<&str>, text: &mut Text) {
+    if let Some(value) = value.filter(|value| !value.is_empty()) {
+        text.push(&format!("{name}: {value}"));
+        text.separate(PARAGRAPH);
+    }
+}
+
+fn append_part(message: &Message<'_>, part: &MessagePart<'_>, text: &mut Text, depth: usize) {
+    match &part.body {
+        PartType::Text(body) => text.push(guessed_text(message, part, body).as_deref().unwrap_or(body)),
+        PartType::Html(body) => html::append(guessed_text(message, part, body).as_deref().unwrap_or(body), text),
+        PartType::Message(attached) => append_message(attached, text, depth + 1),
+        PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
+            let claimed = Format::claimed(part.attachment_name().unwrap_or_default(), "");
+            if let Some(format) = Format::detect(bytes, claimed) {
+                text.append_file(bytes, format, depth + 1);
+            }
+        }
+        PartType::Multipart(_) => {}
+    }
+}
+
+/// Decodes a part again if it declares no encoding or the wrong one, as attached CSV files often do.
+fn guessed_text(message: &Message<'_>, part: &MessagePart<'_>, decoded: &str) -> Option<String> {
+    if !decoded.contains(char::REPLACEMENT_CHARACTER) {
+        return None;
+    }
+    let raw = message.raw_message.get(part.offset_body as usize..part.offset_end as usize)?;
+    let bytes = match part.encoding {
+        Encoding::None => raw.to_vec(),
+        Encoding::Base64 => mail_parser::decoders::base64::base64_decode(raw)?,
+        Encoding::QuotedPrintable => mail_parser::decoders::quoted_printable::quoted_printable_decode(raw)?,
+    };
+    Some(plain::decode(&bytes, None))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::read::{Format, Text};
+
+    #[test]
+    fn headers_bodies_and_attachments_are_decoded() {
+        let mail = "From: =?utf-8?B?7KeA7Jqw?= <jiu@example.org>\nSubject: =?iso-8859-1?Q?Gr=F6=DFe?=\nX-Unseen: no\n\
+                    Date: Sat, 14 Mar 2026 10:30:00 +0900\nContent-Type: multipart/mixed; boundary=b\n\n\
+                    --b\nContent-Type: text/html\nContent-Transfer-Encoding: quoted-printable\n\n<p>caf=C3=A9 ki=\nln</p>\n\
+                    --b\nContent-Type: text/csv; name=a.csv\nContent-Transfer-Encoding: base64\n\nY2Fm6Q==\n--b--\n";
+        let shown =
+            "Subject: Größe\nFrom: 지우 jiu@example.org\nDate: 2026-03-14 10:30\ncafé kiln\nAttachment: a.csv\ncafé\n";
+        assert_eq!(Text::extract(mail.as_bytes(), Format::Mail).lines(), shown);
+        let mbox = format!("From a\n{mail}From b\n{mail}");
+        assert_eq!(Text::extract(mbox.as_bytes(), Format::Mail).lines(), shown.repeat(2));
+    }
+}

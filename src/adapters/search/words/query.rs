@@ -1,0 +1,287 @@
+//! Parses what people type into a query, and decides where it matches. The index, the line of a hit and the search by
+//! name all evaluate the same clauses, each from its own positions of terms.
+
+use std::cmp::Reverse;
+
+use crate::words::fold::is_in_word;
+use crate::words::{Gap, Term, WORD_END, Word, Words, cut, fold, is_digit, korean};
+
+/// Query words with fewer characters must match whole words, because too many words begin with them.
+const PREFIX_CHARS_MIN: usize = 3;
+/// The same limit for the beginning of a compound without its signs.
+const JOINED_PREFIX_BYTES_MIN: usize = 5;
+/// Fewer characters of an unspaced script often meet by chance across a space, as `의사` does in `회의 사항`.
+const ACROSS_SPACES_CHARS_MIN: usize = 4;
+/// The index keeps a bit for each clause.
+pub(crate) const CLAUSES_MAX: usize = 63;
+const QUOTES: [char; 9] = ['"', '“', '”', '„', '＂', '«', '»', '「', '」'];
+
+/// A search for texts that match all of its clauses.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// The longest comes first.
+    pub(crate) clauses: Vec<Clause>,
+}
+
+/// A phrase in quotes, or what was typed without a space. Its words must follow each other.
+#[derive(Clone, Debug)]
+pub(crate) struct Clause {
+    /// All groups must match. A group matches if one of its spellings does.
+    groups: Vec<Vec<Spelling>>,
+    /// The length of the folded words.
+    pub bytes: usize,
+}
+
+/// Terms that must all be there.
+type Spelling = Vec<Probe>;
+
+/// Asks for a term at an offset from the beginning of a clause.
+#[derive(Clone, Debug)]
+pub(crate) struct Probe {
+    pub text: String,
+    pub offset: usize,
+    pub is_prefix: bool,
+    mark: Mark,
+}
+
+/// Whether a probe asks for [marked](Term::is_marked) terms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mark {
+    Without,
+    With,
+    Either,
+}
+
+impl Probe {
+    fn new(text: &str, offset: usize, mark: Mark) -> Self {
+        Self { text: cut(text).to_owned(), offset, is_prefix: false, mark }
+    }
+
+    pub(crate) fn matches(&self, term: &[u8], is_marked: bool) -> bool {
+        let refused = if is_marked { Mark::Without } else { Mark::With };
+        let is_prefix = self.is_prefix && (!is_marked || self.text.len() >= JOINED_PREFIX_BYTES_MIN);
+        self.mark != refused
+            && if is_prefix { term.starts_with(self.text.as_bytes()) } else { term == self.text.as_bytes() }
+    }
+}
+
+impl Query {
+    /// Returns `None` if the text has no word.
+    pub fn new(text: &str) -> Option<Self> {
+        let mut clauses = Vec::new();
+        for (piece, is_quoted) in pieces(text) {
+            if is_quoted {
+                clauses.extend(Clause::new(piece, true));
+            } else {
+                clauses.extend(list_items(piece).filter_map(|item| Clause::new(item, false)));
+            }
+        }
+        clauses.sort_by_key(|clause| Reverse(clause.bytes));
+        clauses.truncate(CLAUSES_MAX);
+        (!clauses.is_empty()).then_some(Self { clauses })
+    }
+}
+
+/// Splits a query into its phrases and its other words, and tells which of them were in quotes. A quote without a
+/// partner is an ordinary sign.
+fn pieces(text: &str) -> Vec<(&str, bool)> {
+    let between_quotes: Vec<&str> = text.split(QUOTES).collect();
+    let mut pieces = Vec::new();
+    for (index, piece) in between_quotes.iter().enumerate() {
+        if index % 2 == 1 && index + 1 < between_quotes.len() {
+            pieces.push((piece.trim(), true));
+        } else {
+            pieces.extend(piece.split_whitespace().map(|word| (word, false)));
+        }
+    }
+    pieces
+}
+
+/// Splits `kiln,glaze`, but not `9,90`.
+fn list_items(text: &str) -> impl Iterator<Item = &str> {
+    let has_digit = text.contains(char::is_numeric);
+    text.split(move |sign| matches!(sign, '、' | '。') || (!has_digit && matches!(sign, ',' | ';' | '，')))
+}
+
+impl Clause {
+    fn new(text: &str, is_quoted: bool) -> Option<Self> {
+        let mut words = Words::new(text);
+        if !is_quoted
+            && let [.., noun, last] = &words.words[..]
+            && last.gap == Gap::Empty
+            && !words.text_of(noun).ends_with(is_digit)
+            && korean::is_particle(words.text_of(last))
+        {
+            words.words.pop();
+        }
+        let last = words.words.last()?;
+        let bytes = last.letters.end;
+        if let Some(spellings) = date_spellings(&words) {
+            return Some(Self { groups: vec![spellings], bytes });
+        }
+        // `INV-42` is not the beginning of `INV-421`.
+        let ends_identifier = words.words.len() > 1 && words.text_of(last).ends_with(is_digit);
+        let is_open = text.ends_with('*') || (!is_quoted && !ends_identifier && text.ends_with(is_in_word));
+        let group = |compound: &[Word]| {
+            let is_last = compound.last().is_some_and(|word| word.letters.end == bytes);
+            match compound {
+                [word] if word.is_unspaced => unspaced_spellings(&words, word, is_last && !is_quoted),
+                _ => spaced_spellings(&words, compound, is_last && is_open),
+            }
+        };
+        let groups = words.compounds().map(group).collect();
+        Some(Self { groups, bytes })
+    }
+
+    /// Returns whether any text with the term of the only probe matches, wherever the term is.
+    pub(crate) fn is_one_term(&self) -> bool {
+        self.groups.iter().flatten().flatten().nth(1).is_none()
+    }
+
+    /// Returns the places at which the clause matches. `places_of` returns those at which it would begin for one probe.
+    /// Both are sorted, without duplicates.
+    pub(crate) fn places<E>(&self, places_of: &mut dyn FnMut(&Probe) -> Result<Vec<u64>, E>) -> Result<Vec<u64>, E> {
+        let mut of_clause = None::<Vec<u64>>;
+        for group in &self.groups {
+            let mut of_group = Vec::new();
+            for spelling in group {
+                let mut of_spelling = of_clause.clone();
+                for probe in spelling {
+                    if of_spelling.as_ref().is_some_and(Vec::is_empty) {
+                        break;
+                    }
+                    let mut places = places_of(probe)?;
+                    if let Some(earlier) = &of_spelling {
+                        places.retain(|place| earlier.binary_search(place).is_ok());
+                    }
+                    of_spelling = Some(places);
+                }
+                of_group.extend(of_spelling.unwrap_or_default());
+            }
+            of_group.sort_unstable();
+            of_group.dedup();
+            of_clause = Some(of_group);
+        }
+        Ok(of_clause.unwrap_or_default())
+    }
+
+    /// Returns the positions at which the clause matches the terms of one text.
+    pub(super) fn positions_in(&self, terms: &[Term<'_>]) -> Vec<u64> {
+        let Ok(positions) = self.places::<std::convert::Infallible>(&mut |probe| {
+            let matching = terms.iter().filter(|term| probe.matches(term.text.as_bytes(), term.is_marked));
+            let mut positions: Vec<u64> =
+                matching.filter_map(|term| (term.position as u64).checked_sub(probe.offset as u64)).collect();
+            positions.sort_unstable();
+            positions.dedup();
+            Ok(positions)
+        });
+        positions
+    }
+}
+
+/// Spells a compound word by word, and as one word. `is_open` means that its last word may be only a beginning.
+fn spaced_spellings(words: &Words, compound: &[Word], is_open: bool) -> Vec<Spelling> {
+    let mut by_word = Spelling::new();
+    for word in compound {
+        by_word.push(Probe::new(words.text_of(word), word.letters.start, Mark::Either));
+        by_word.extend(word.suffix.map(|suffix| Probe::new(suffix, word.letters.end, Mark::Without)));
+    }
+    let mut spellings = vec![by_word];
+    // It must not match other compounds: `2026-1-11` is not `2026-11-1`.
+    spellings
+        .extend(words.joined(compound).map(|text| vec![Probe::new(text, compound[0].letters.start, Mark::Without)]));
+    for last in spellings.iter_mut().filter_map(|spelling| spelling.last_mut()) {
+        last.is_prefix = is_open && last.text.chars().nth(PREFIX_CHARS_MIN - 1).is_some();
+    }
+    spellings
+}
+
+fn unspaced_spellings(words: &Words, word: &Word, may_have_particle: bool) -> Vec<Spelling> {
+    let text = words.text_of(word);
+    let start = word.letters.start;
+    let mut spellings = character_spellings(text, start);
+    if may_have_particle && let Some(stem) = korean::stem(text) {
+        // The stem must end a word, so that `고양이` does not find `고양시`.
+        for mut spelling in character_spellings(stem, start) {
+            spelling.push(Probe::new(WORD_END, start + stem.len(), Mark::Without));
+            spellings.push(spelling);
+        }
+    }
+    spellings
+}
+
+/// Spells a text character by character. A short text may cross a space only if it begins a word.
+fn character_spellings(text: &str, start: usize) -> Vec<Spelling> {
+    let spell = |first: Mark, others: Mark| -> Spelling {
+        let probe = |(offset, character): (usize, char)| {
+            let mark = if offset == 0 { first } else { others };
+            Probe::new(&text[offset..offset + character.len_utf8()], start + offset, mark)
+        };
+        text.char_indices().map(probe).collect()
+    };
+    if (2..ACROSS_SPACES_CHARS_MIN).contains(&text.chars().count()) {
+        vec![spell(Mark::Either, Mark::Without), spell(Mark::With, Mark::Either)]
+    } else {
+        vec![spell(Mark::Either, Mark::Either)]
+    }
+}
+
+/// Spells a date as it was typed, and as in ISO 8601. Spreadsheets show a date in the order of their reader's country,
+/// and are indexed with the ISO date. Returns `None` unless the words are a date.
+fn date_spellings(words: &Words) -> Option<Vec<Spelling>> {
+    let [first, second, third] = &words.words[..] else { return None };
+    let number = |word: &Word| words.text_of(word).parse::<u32>().ok().filter(|_| word.letters.len() <= 4);
+    let [one, two, three] = [number(first)?, number(second)?, number(third)?];
+    let mut dates = match (first.letters.len(), third.letters.len(), second.gap) {
+        _ if second.gap != third.gap => return None,
+        (4, 1 | 2, Gap::Hyphen | Gap::Dot | Gap::Slash) => vec![(one, two, three)],
+        (1 | 2, 4, Gap::Hyphen | Gap::Dot) => vec![(three, two, one)],
+        (1 | 2, 4, Gap::Slash) => vec![(three, two, one), (three, one, two)],
+        _ => return None,
+    };
+    dates.retain(|(_, month, day)| (1..=12).contains(month) && (1..=31).contains(day));
+    if dates.is_empty() {
+        return None;
+    }
+    let as_typed = words.words.iter().map(|word| Probe::new(words.text_of(word), word.letters.start, Mark::Without));
+    let mut spellings: Vec<Spelling> = vec![as_typed.collect()];
+    for (year, month, day) in dates {
+        let iso = format!("{year:04}{month:02}{day:02}");
+        spellings.push([0..4, 4..6, 6..8].map(|part| Probe::new(&iso[part.clone()], part.start, Mark::Without)).into());
+        spellings.push(vec![Probe::new(&iso, 0, Mark::Without)]);
+    }
+    Some(spellings)
+}
+
+/// A search for names. A word matches anywhere in a name, and wherever it would match in a text.
+#[derive(Clone, Debug)]
+pub struct NameQuery {
+    words: Vec<(String, Option<Clause>)>,
+}
+
+impl NameQuery {
+    pub fn new(text: &str) -> Self {
+        let word = |(piece, is_quoted): (&str, bool)| {
+            // The dot of `.pdf` and the brackets of `(1)` must be in the name.
+            let is_bare = piece.starts_with(is_in_word) && piece.ends_with(is_in_word);
+            (fold(piece), if is_bare { Clause::new(piece, is_quoted) } else { None })
+        };
+        Self { words: pieces(text).into_iter().map(word).collect() }
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        let folded = fold(name);
+        self.words.iter().all(|(word, clause)| {
+            folded.contains(word.as_str()) || clause.as_ref().is_some_and(|clause| matches_words(clause, &folded))
+        })
+    }
+}
+
+fn matches_words(clause: &Clause, folded_name: &str) -> bool {
+    // Most names lack a character of each spelling, which is cheaper to find out than their terms are.
+    let is_possible = |probe: &Probe| probe.text == WORD_END || probe.text.chars().all(|one| folded_name.contains(one));
+    if !clause.groups.iter().all(|group| group.iter().any(|spelling| spelling.iter().all(is_possible))) {
+        return false;
+    }
+    !clause.positions_in(&Words::new(folded_name).terms()).is_empty()
+}

@@ -1,0 +1,96 @@
+use crate::words::{NameQuery, Query};
+
+/// Texts, each with queries that find it and queries that do not. The tests of the index use them, too.
+pub(crate) const CASES: [(&str, &[&str], &[&str]); 17] = [
+    (
+        "Pay INV-2026-0042 by 2026-03-14T10:30:00Z.",
+        &["inv-2026-0042", "INV20260042", "0042", "2026-0042", "INV-2026", "INV-2026-004*", "2026-03-14", "10:30"],
+        &["INV-2026-004", "INV-0042", "0042-2026", "2026-14-03", "\"INV 0042\""],
+    ),
+    ("INV-2025-0042 was paid in 2026, on 03 May, 14 days late", &["0042 2026"], &["INV-2026-0042", "2026-03-14"]),
+    ("due 2026-03-04", &["4.3.2026", "3/4/2026", "2026.3.4", "20260304"], &["3.4.2026", "2026-04-03"]),
+    ("v1.1.12 of 2026-11-1", &["2026-11-1"], &["1.11.2", "2026-1-11"]),
+    (
+        "RE20260042, 01012345678, emails, 1250000.00",
+        &["RE-2026-0042", "20260042", "010-1234-5678", "e-mail", "1,250,000.00"],
+        &[],
+    ),
+    (
+        "Call +82 10-1234-5678 010-9999-8888 or (555) 123-4567. IBAN DE89 3704 0044 0532 0130 00",
+        &["1012345678", "01099998888", "5551234567", "555-123-4567", "DE89370400440532013000"],
+        &["10-5678"],
+    ),
+    (
+        "19,90 or 1,250,000.50 at 10.0.3.71, 1-2",
+        &["19,90", "1250000", "1.250.000", "1250000.50"],
+        &["9,90", "1990", "10.0.3.7", "12"],
+    ),
+    (
+        "Write to ann.lee@example.org or bob@example.com",
+        &["ann.lee@example.org", "lee@", "@example.com"],
+        &["ann@example.org", "bob@example.org"],
+    ),
+    (
+        "the annual\nreports on C++, an e-mail",
+        &["\"annual reports\"", "“the annual”", "\"annual", "c++", "\"an email\"", "mail,annual"],
+        &["\"annual report\"", "\"reports annual\"", "c#", "an-nual-x"],
+    ),
+    ("grade C for kilns", &["kiln", "c"], &["c++", "ki", "\"kiln\"", "ilns"]),
+    (
+        "your under\u{ad}\n\u{2010}\nstanding of co-\r\noperation, I N V O I C E",
+        &["\"your understanding of\"", "cooperation", "invoice"],
+        &[],
+    ),
+    ("first\n- second", &["second"], &["firstsecond"]),
+    (
+        "지난 주간회의록을 보고 신규사업 계획서를 3월에 냅니다. API 예산 확정. 회의 사항, 고양시",
+        &["회의록", "사업계획서", "계획서는", "3월", "api를", "예산을", "회의사항", "\"예산 확정\"", "회"],
+        &["의사", "고양이", "4월", "\"확정 예산\""],
+    ),
+    ("개인정보보\n호법과 견 적 서, 대학 학교", &["보호법", "견적서"], &["대학교"]),
+    ("本公司年度预\r\n算报告。河北，京津", &["预算", "预算报告", "年度、河北"], &["北京"]),
+    ("회의\u{2029}사항\t목록", &["사항"], &["의사", "항목"]),
+    ("Łódź: l’état d'O'Brien, हिन्दी", &["lodz", "etat", "l'etat", "obrien", "हिन्दी"], &["दी"]),
+];
+
+fn line(query: &str, text: &str) -> Option<String> {
+    Query::new(query).unwrap().line_in(text)
+}
+
+#[test]
+fn queries_match_what_people_mean() {
+    let mut wrong = Vec::<&str>::new();
+    for (text, found, not_found) in CASES {
+        let words = super::Words::new(text);
+        let terms = words.terms();
+        let matches = |query: &str| {
+            Query::new(query).unwrap().clauses.iter().all(|clause| !clause.positions_in(&terms).is_empty())
+        };
+        wrong.extend(found.iter().filter(|query| !matches(query)));
+        wrong.extend(not_found.iter().filter(|query| matches(query)));
+    }
+    assert_eq!(wrong, [""; 0]);
+    assert!(Query::new(" *?! \"\" ").is_none());
+}
+
+#[test]
+fn the_line_has_most_of_the_query() {
+    assert_eq!(line("회의록 BUDGET", "budgets\n주간회의록을\t\u{1b}보냄\nend").unwrap(), "주간회의록을 보냄");
+    assert_eq!(line("INV-2026-0042", "INV-2026-0001 paid\nINV-2026-0042 open").unwrap(), "INV-2026-0042 open");
+    assert_eq!(line("kiln glaze", "kiln kiln kiln\nglaze\nglaze the kiln\nkiln glaze").unwrap(), "glaze the kiln");
+    assert_eq!(line("预算", "前言\n年度预\n算报告\n结束").unwrap(), "年度预 算报告");
+    assert_eq!(line("glaze", "kiln"), None);
+    let long = format!("{}kiln {}", "before ".repeat(50), "가".repeat(500));
+    assert_eq!(line("kiln", &long).unwrap(), format!("…before before kiln {}…", "가".repeat(135)));
+}
+
+#[test]
+fn names_match_like_texts_and_in_the_middle_of_words() {
+    let matches = |query: &str, name: &str| NameQuery::new(query).matches(name);
+    assert!(matches("resume LODZ sum", "Résumé Łódź.pdf") && matches("", "a"));
+    assert!(matches("INV-2026-0042 .pdf", "inv_2026_0042.pdf") && !matches("INV-2026-0042", "INV-2025-0042 2026.pdf"));
+    assert!(matches("\"annual report\"", "Annual_Report.txt") && !matches("\"annual report\"", "report annual.txt"));
+    assert!(
+        matches("사업계획서를", "사업 계획서.hwp") && !matches(".pdf", "pdf.txt") && !matches("theme", "the meeting")
+    );
+}
