@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 18] {
+fn sections() -> [(&'static str, &'static str); 19] {
     fn name_and_about<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
