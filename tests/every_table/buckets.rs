@@ -7,7 +7,7 @@ use onggi_cluster::metadata::bucket::{BucketSetting, Versioning};
 use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::key::{BucketSpace, OwnerSpace};
 use onggi_cluster::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle};
-use onggi_cluster::metadata::notification::{NotificationRecord, NotificationRule, SetNotifications};
+use onggi_cluster::metadata::notification::{EventKind, NotificationRecord, NotificationRule, SetNotifications};
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::external::{ExternalContent, ImportedObject, ImportedVersion};
@@ -23,6 +23,7 @@ use onggi_cluster::metadata::replication::{
 };
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::testing::put_object;
+use onggi_cluster::metadata::transition::{MoveStep, RestoreObject};
 use onggi_cluster::metadata::upload::{CompleteUpload, NewPart, PartReference};
 use onggi_cluster::metadata::usage::UsageRecord;
 use onggi_types::format::{Level, Record};
@@ -128,6 +129,7 @@ async fn fill_plain(bucket: &Bucket<'_>) {
     bucket.store.commit_system(SystemChange::MarkNotified { user: bucket.user }).await;
     bucket.import_left_out("left out").await;
     bucket.begin_upload("unfinished", UploadId([2; 16])).await;
+    bucket.restore_cold_object("cold").await;
     bucket.put("draft", LARGE).await;
     let rename = OwnerChange::RenameObject {
         token: Some("once".to_owned()),
@@ -239,6 +241,20 @@ impl<'s> Bucket<'s> {
             Outcome::ObjectWritten(written) => written.version,
             outcome => panic!("{outcome:?}"),
         }
+    }
+
+    /// Writes an object whose restored copy stays in the queue until it expires, and has the bucket surveyed.
+    async fn restore_cold_object(&self, key: &str) {
+        let bucket = self.id;
+        let (content, etag) = self.store.body(self.owner, LARGE).await;
+        let put = PutObject { content, etag, ..put_object(bucket, key) };
+        let options = VersionOptions { storage_class: StorageClass::GLACIER, ..VersionOptions::default() };
+        let written = self.commit(OwnerChange::PutObject { options, event: EventKind::Put, put }).await;
+        let Outcome::ObjectWritten(written) = written else { panic!("{written:?}") };
+        let key = key.to_owned();
+        let restore = RestoreObject { bucket, key, version: written.version, days: Some(9), day_ms: DAY_MS };
+        self.commit(OwnerChange::RestoreObject(restore)).await;
+        self.commit(OwnerChange::MoveVersions { bucket, step: MoveStep::Survey { epoch: 1 } }).await;
     }
 
     /// Imports a version with an external body. It is left out, because a backup fails while a body waits.

@@ -390,6 +390,6 @@ async fn reduced_redundancy_is_reported_back() {
     assert_eq!(versions.versions()[0].storage_class().map(|class| class.as_str()), Some("REDUCED_REDUNDANCY"));
     client.copy_object().bucket(&bucket).key("copy").copy_source(format!("{bucket}/k")).send().await.unwrap();
     assert_eq!(head("copy").await.storage_class(), None, "a copy chooses for itself");
-    let glacier = client.put_object().bucket(&bucket).key("k").storage_class(StorageClass::Glacier).send().await;
-    assert_eq!(code(&glacier), "InvalidStorageClass");
+    let unknown = client.put_object().bucket(&bucket).key("k").storage_class(StorageClass::Outposts).send().await;
+    assert_eq!(code(&unknown), "InvalidStorageClass");
 }

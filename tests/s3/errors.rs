@@ -25,7 +25,7 @@ async fn unsupported_features_are_refused() {
     let put = || client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"x"));
     let encrypted = put().server_side_encryption(ServerSideEncryption::AwsKmsDsse).send().await;
     assert_eq!((status(&encrypted), code(&encrypted)), (501, "NotImplemented".to_owned()));
-    assert_eq!(code(&put().storage_class(StorageClass::Glacier).send().await), "InvalidStorageClass");
+    assert_eq!(code(&put().storage_class(StorageClass::Outposts).send().await), "InvalidStorageClass");
     assert_eq!(status(&client.head_object().bucket(&bucket).key("k").send().await), 404, "nothing was stored");
     put().storage_class(StorageClass::Standard).send().await.unwrap();
     assert_eq!(status(&client.get_object_torrent().bucket(&bucket).key("k").send().await), 501);

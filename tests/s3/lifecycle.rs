@@ -89,14 +89,14 @@ async fn rules_are_returned_until_they_are_removed() {
 #[tokio::test]
 async fn unsupported_rules_are_refused() {
     let (client, bucket) = test_bucket().await;
-    let transition = Transition::builder().days(30).storage_class(TransitionStorageClass::Glacier).build();
+    let transition = Transition::builder().days(30).storage_class(TransitionStorageClass::from("NO_TIER")).build();
     let mut moved = rule("", LifecycleExpiration::builder().days(60).build());
     moved.transitions = Some(vec![transition]);
     let put = |bucket: &str, rule: LifecycleRule| {
         let rules = BucketLifecycleConfiguration::builder().rules(rule).build().unwrap();
         client.put_bucket_lifecycle_configuration().bucket(bucket).lifecycle_configuration(rules).send()
     };
-    assert_eq!(code(&put(&bucket, moved).await), "NotImplemented");
+    assert_eq!(code(&put(&bucket, moved).await), "InvalidStorageClass");
     // Another test may have created the drive already.
     let _ = client.create_bucket().bucket("root--drive").send().await;
     let drive = put("root--drive", rule("", long_ago())).await;

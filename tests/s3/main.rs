@@ -28,6 +28,7 @@ mod raw;
 mod replication;
 mod request_fields;
 mod signatures;
+mod storage_classes;
 mod support;
 mod tagging;
 mod versioning;

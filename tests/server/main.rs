@@ -6,6 +6,7 @@
 mod accounts;
 mod admin;
 mod answer;
+mod classes;
 mod comes_back;
 mod compression;
 mod drive;

@@ -1,5 +1,6 @@
 //! Tests two clusters in one process. The link between them is cut, loses responses, and interrupts bodies.
 
+mod classes;
 mod divided;
 mod imported;
 mod offsite;

@@ -38,7 +38,7 @@ HEADERS = [
     ("x-amz-meta-plain", "Value"), ("x-amz-meta-empty", ""), ("x-amz-meta-utf8", "옹기"), ("x-amz-meta-a_b.c", "x"),
     ("x-amz-meta-word", "=?UTF-8?B?w6k=?="), ("x-amz-meta-long", "x" * 1900), ("x-amz-meta-longer", "x" * 2100),
     ("x-minio-meta-own", "x"), ("x-amz-storage-class", "REDUCED_REDUNDANCY"), ("x-amz-storage-class", "STANDARD"),
-    ("x-amz-storage-class", "GLACIER"), ("x-amz-website-redirect-location", "elsewhere"), ("x-amz-acl", "private"),
+    ("x-amz-storage-class", "NO_TIER"), ("x-amz-website-redirect-location", "elsewhere"), ("x-amz-acl", "private"),
     ("x-amz-acl", "public-read"), ("x-amz-acl", "nonsense"), ("x-amz-grant-read", "id=nobody"), ("x-amz-tagging", "a=1&b=two+words"),
     ("x-amz-tagging", "bare"), ("x-amz-tagging", "aws:own=1"), ("x-amz-tagging", "a=1&a=2"), ("x-amz-tagging", "k=%C3%A9"),
     ("x-amz-tagging", "&".join(f"k{number}=v" for number in range(11))), ("x-amz-server-side-encryption", "AES256"),

@@ -8,13 +8,14 @@ use aws_sdk_s3::types::{
     DeleteMarkerReplicationStatus, Destination, ExpirationStatus, IndexDocument, LifecycleExpiration, LifecycleRule,
     LifecycleRuleFilter, ObjectLockLegalHoldStatus, ObjectLockMode, ObjectOwnership, OwnershipControls,
     OwnershipControlsRule, PublicAccessBlockConfiguration, ReplicationConfiguration, ReplicationRule,
-    ReplicationRuleFilter, ReplicationRuleStatus, ServerSideEncryption, ServerSideEncryptionByDefault,
-    ServerSideEncryptionConfiguration, ServerSideEncryptionRule, Tag, Tagging, VersioningConfiguration,
+    ReplicationRuleFilter, ReplicationRuleStatus, RestoreRequest, ServerSideEncryption, ServerSideEncryptionByDefault,
+    ServerSideEncryptionConfiguration, ServerSideEncryptionRule, StorageClass, Tag, Tagging, VersioningConfiguration,
     WebsiteConfiguration,
 };
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
+use onggi_harness::until::until;
 use onggi_s3::router::Operation;
 use onggi_s3::router::operation::{Marker, Row, Scope, Support, Verb};
 
@@ -31,6 +32,8 @@ const REPLICATED_BUCKET: &str = "bucket-followed";
 const LOCKED_BUCKET: &str = "bucket-locked";
 const ROLE: &str = "arn:aws:iam::0:role/any";
 const KEY: &str = "dir/key";
+/// An object with a restored copy. A further restore of it leaves no work for a job, which would change records later.
+const RESTORED_KEY: &str = "dir/restored";
 const YEAR_2100_S: i64 = 4_102_444_800;
 /// A lifecycle rule that applies only to keys which no test uses.
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Prefix>none/</Prefix><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
@@ -82,6 +85,7 @@ impl Fixture {
         let body = ByteStream::from_static(b"an object");
         let put = client.put_object().bucket(BUCKET).key(KEY).tagging("a=1").body(body).send().await.unwrap();
         let version = put.version_id.unwrap();
+        prepare_restored(client).await;
         let tag = Tag::builder().key("a").value("1").build().unwrap();
         let tags = Tagging::builder().tag_set(tag).build().unwrap();
         client.put_bucket_tagging().bucket(BUCKET).tagging(tags).send().await.unwrap();
@@ -135,6 +139,7 @@ impl Fixture {
         };
         let key = match row.operation {
             Operation::CopyObject | Operation::RenameObject => "dir/target",
+            Operation::RestoreObject => RESTORED_KEY,
             _ => KEY,
         };
         let mut wire = Wire { method: format!("{:?}", row.verb).to_ascii_uppercase(), ..Wire::default() };
@@ -178,6 +183,16 @@ impl Fixture {
         }
         Some(wire)
     }
+}
+
+async fn prepare_restored(client: &Client) {
+    let head = || client.head_object().bucket(BUCKET).key(RESTORED_KEY).send();
+    if head().await.is_err() {
+        client.put_object().bucket(BUCKET).key(RESTORED_KEY).storage_class(StorageClass::Glacier).send().await.unwrap();
+    }
+    let request = RestoreRequest::builder().days(1).build();
+    client.restore_object().bucket(BUCKET).key(RESTORED_KEY).restore_request(request).send().await.unwrap();
+    until("the object is restored", async || head().await.unwrap().restore.unwrap().contains("expiry-date")).await;
 }
 
 fn body(operation: Operation) -> Vec<u8> {
@@ -238,6 +253,7 @@ fn body(operation: Operation) -> Vec<u8> {
             let until = "<RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate>";
             format!("<Retention><Mode>GOVERNANCE</Mode>{until}</Retention>")
         }
+        Operation::RestoreObject => "<RestoreRequest><Days>2</Days></RestoreRequest>".to_owned(),
         Operation::PutObjectLegalHold => "<LegalHold><Status>OFF</Status></LegalHold>".to_owned(),
         Operation::CompleteMultipartUpload => {
             let etag = hex::encode(Md5::digest(PART));

@@ -87,6 +87,11 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             bucket().external_body(&key, version, 3),
             of_bucket(BucketKey::ExternalBody { key: key.clone(), version, part: 3 }),
         ),
+        (
+            bucket().queued_move(1, &key, version),
+            of_bucket(BucketKey::QueuedMove { due: 1, key: key.clone(), version }),
+        ),
+        (bucket().class_survey(), of_bucket(BucketKey::ClassSurvey)),
         (bucket().name_lock(&key), of_bucket(BucketKey::NameLock { key: key.clone() })),
         (bucket().name_index(&key, &[2, 0]), of_bucket(BucketKey::NameIndex { key: key.clone(), row: vec![2, 0] })),
         (bucket().replication(), of_replication(ReplicationKey::Rules)),
