@@ -7,6 +7,7 @@ import subprocess
 import time
 import unicodedata
 import zipfile
+from email.message import EmailMessage
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -62,6 +63,13 @@ class Person(Drive):
         return [hit["entry"]["path"] for hit in self.page(query, **asked)["hits"]]
 
 
+def run_search(server, user, home, *words):
+    command = [binary(), "drive", "--home", home]
+    login = ["login", server.web, "--user", user, "--password-stdin", "--ca", server.endpoint.ca_file]
+    subprocess.run(command + login, input=PASSWORD, text=True, capture_output=True, timeout=60, check=True)
+    return subprocess.run([*command, "search", *words], text=True, capture_output=True, timeout=60, check=True)
+
+
 def zipped(*members):
     """Takes names and texts in turn. Sizes follow the data, as LibreOffice and Google Docs write them."""
     packed = bytearray()
@@ -72,14 +80,15 @@ def zipped(*members):
     return bytes(packed)
 
 
-def pdf(text):
-    """Embeds no font, so Korean needs the character maps of poppler-data."""
-    font, shown = "/Subtype/Type1/BaseFont/Helvetica", f"({text})"
-    if not text.isascii():
+def pdf(*lines, places=None):
+    """Embeds no font, so Korean needs the character maps of poppler-data. `places` has the beginning of each line."""
+    font, shown = "/Subtype/Type1/BaseFont/Helvetica", [f"({line})" for line in lines]
+    if not "".join(lines).isascii():
         name, characters = "/BaseFont/HYSMyeongJo-Medium", "/CIDSystemInfo<</Registry(Adobe)/Ordering(Korea1)/Supplement 1>>"
         font = f"/Subtype/Type0{name}/Encoding/UniKS-UCS2-H/DescendantFonts[<</Type/Font/Subtype/CIDFontType0{name}{characters}>>]"
-        shown = f"<{text.encode('utf-16-be').hex()}>"
-    stream = f"BT /F1 12 Tf 20 100 Td {shown} Tj ET"
+        shown = [f"<{line.encode('utf-16-be').hex()}>" for line in lines]
+    places = places or [(20, 150 - 14 * number) for number in range(len(lines))]
+    stream = " ".join(f"BT /F1 12 Tf {x} {y} Td {line} Tj ET" for (x, y), line in zip(places, shown, strict=True))
     return (
         "%PDF-1.4\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj\n2 0 obj<</Type/Pages/Kids[3 0 R]/Count 1>>endobj\n"
         "3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 300 200]/Contents 4 0 R"
@@ -91,11 +100,15 @@ def pdf(text):
 def test_formats(server):
     ana, line = Person(server, "ana"), "Kiln 회의록을 보냅니다"
     # More than is searched of a file.
-    numbers = f"<row><c><v>{'1' * (2 << 20)}</v></c></row>"
+    numbers = f"<row><c><v>{'1' * (17 << 20)}</v></c></row>"
     files = {
         "/nfd.md": unicodedata.normalize("NFD", f"# title\n{line}\nend").encode(),
         "/wide.txt": line.encode("utf-16"),
         "/windows.csv": line.encode("cp949"),
+        "/Makefile": line.encode(),
+        "/renamed.docx": line.encode(),
+        "/page": f"<!DOCTYPE html><meta charset=euc-kr><p><b>{line[:2]}</b>{line[2:]}</p>".encode("cp949"),
+        "/letter.bak": zipped("word/document.xml", f"<w:p><w:t>{line}</w:t></w:p>"),
         "/a.docx": zipped("word/document.xml", f"<w:p><w:t>{line[:2]}</w:t><w:t>{line[2:]}</w:t></w:p>"),
         "/windows.docx": zipped("word\\Document.xml", f"<w:p><w:t>{line}</w:t></w:p>"),
         "/a.xlsx": zipped("xl/worksheets/sheet1.xml", numbers, "xl/sharedStrings.xml", f"<si><t>{line}_x000D_\n</t></si>"),
@@ -104,7 +117,13 @@ def test_formats(server):
         "/a.odt": zipped("content.xml", f"<text:p>{line}</text:p>"),
         "/a.hwpx": zipped("Contents/section0.xml", f"<hp:p><hp:t>{line}</hp:t></hp:p>"),
     }
-    unfound = {"/broken.docx": line.encode(), "/broken.pdf": line.encode(), "/empty.txt": b"", "/photo.jpg": line.encode()}
+    unfound = {
+        "/broken.docx": b"PK\x03\x04" + line.encode(),
+        "/broken.pdf": b"%PDF-1.4 " + line.encode(),
+        "/empty.txt": b"",
+        "/photo.jpg": b"\xff\xd8\xff\xe1\0\x10Exif\0\0\x01\x02" + line.encode(),
+        "/tags.html": f"<p title='{line}'><script>// {line}</script>".encode(),
+    }
     for path, data in (unfound | files).items():
         ana.put(path, data)
     assert sorted(ana.finds("회의록 KILN")) == sorted(files)
@@ -118,6 +137,79 @@ def test_formats(server):
         pytest.skip("NOT TESTED: PDFs need Landlock")
     ana.put("/korean.pdf", pdf("청자의 유약"))
     assert (ana.finds("glaze"), ana.finds("청자")) == (["/a.pdf"], ["/korean.pdf"])
+    ana.put("/wrapped", pdf("Our under-", "standing of INV-2026-", "0042 is new"))
+    ana.put("/cells.pdf", pdf("손해", "배상", "납품", "기한", places=[(20, 150), (20, 136), (50, 150), (50, 136)]))
+    ana.put("/backwards.pdf", pdf("report", "annual", places=[(58, 150), (20, 150)]))
+    for query, path in [("understanding INV-2026-0042", "/wrapped"), ("손해배상 납품기한", "/cells.pdf"), ('"annual report"', "/backwards.pdf")]:
+        assert ana.finds(query) == [path]
+
+
+def test_identifiers_and_phrases_match_in_order(server, tmp_path):
+    lea = Person(server, "lea")
+    lea.put("/right.txt", "INV-2026-0001 paid\nINV-2026-0042 open\nThe annual report: 9,90 to ann.lee@example.org, H52.1 - hatt’s Łódź".encode())
+    lea.put("/other.txt", b"INV-2025-0042 of 2026. A report on the annual fair: 19,90 or 9 to Ann Lee and bob@example.org")
+    for query in ["INV-2026-0042", "inv20260042", '"annual report"', "9,90", "ann.lee@example.org", "h52.1 - hatt'", "lodz"]:
+        assert lea.finds(query) == ["/right.txt"], query
+    until(lambda: lea.page("INV-2026-0042")["hits"][0]["context"] == "INV-2026-0042 open")
+    assert "/other.txt" not in run_search(server, "lea", tmp_path, "annual report").stdout
+
+
+def test_mail_and_workbooks_are_read_as_they_are_shown(server):
+    mia, mail = Person(server, "mia"), EmailMessage()
+    mail["From"], mail["Subject"], mail["X-Mailer"] = "지우 <jiu@example.org>", "Größe der Krüge", "unseen"
+    mail.set_content("請求書を送ります", charset="iso-2022-jp", cte="base64")
+    mail.add_attachment(zipped("word/document.xml", "<w:t>tenmoku</w:t>"), "application", "octet-stream", filename="glazes.docx")
+    mia.put("/a.eml", bytes(mail))
+    members = {
+        "xl/workbook.xml": '<sheet name="Forecast"/>',
+        "xl/styles.xml": '<cellXfs><xf numFmtId="14"/><xf numFmtId="4"/></cellXfs>',
+        "xl/sharedStrings.xml": "<si><t>Jars</t></si>",
+        "xl/worksheets/sheet1.xml": '<row><c t="s"><v>0</v></c><c><v>46095</v></c><c s="1"><v>1234.5</v></c></row>'
+        "<oddFooter>&amp;CConfidential</oddFooter>",
+    }
+    mia.put("/a.xlsx", zipped(*(part for member in members.items() for part in member)))
+    assert mia.finds("지우 jiu@example.org grosse 請求書 glazes.docx tenmoku") == ["/a.eml"] and mia.finds("unseen") == []
+    assert mia.finds("forecast confidential 14.03.2026 1,234.50") == ["/a.xlsx"] and mia.finds("46095") == []
+    until(lambda: mia.page("2026-03-14", wait_for_context=True)["hits"][0]["context"] == "Jars 2026-03-14 1,234.50")
+
+    def text(path):
+        return mia.session.get(f"{mia.url}/files/text", params={"path": path}, timeout=60).json()
+
+    assert text("/a.eml")["text"].startswith("Subject: Größe der Krüge\nFrom: 지우 jiu@example.org\n請求書を送ります")
+    for written, codec, name in [("氏名,請求金額", "cp932", "Shift_JIS"), ("INFORMAÇÕES", "latin-1", "windows-1252")]:
+        mia.put(f"/{codec}", written.encode(codec))
+        assert text(f"/{codec}") == {"format": "plain", "encoding": name, "text": written, "has_more": False}
+        assert mia.finds(written) == [f"/{codec}"]
+
+
+def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path):
+    ned, ola = Person(server, "ned"), Person(server, "ola")
+    # Few words, which are quick to index.
+    row = b"jar," + b" " * 1019 + b"\n"
+    ned.put("/large.csv", b"first\n" + row * (3 << 10) + "letzte Größe".encode("latin-1"))
+    ned.put("/huge.csv", b"first\n" + row * (17 << 10) + b"letzte")
+    page = ned.page("first letzte")
+    assert [[hit["entry"]["path"] for hit in page[name]] for name in ["hits", "partly_searched"]] == [["/large.csv"], ["/huge.csv"]]
+    until(lambda: ned.page("grosse")["hits"][0]["context"] == "letzte Größe")
+    assert ned.page("first")["partly_searched"] == []
+    assert "/huge.csv was not searched to its end" in run_search(server, "ned", tmp_path, "letzte").stderr
+    assert ned.post("/members/set", path="/large.csv", user="ola").ok
+    assert ola.page("glaze")["partly_searched"] == [], "it tells nothing of files that are not shared"
+
+
+def test_names_are_folded_like_contents_and_found_if_shared_alone(server):
+    pia, quy = Person(server, "pia"), Person(server, "quy")
+    for path in ["/cv/Résumé Łódź.pdf", "/cv/resume.pdf", "/cv/INV_2026_0042.txt"]:
+        pia.put(path, b"")
+
+    def names(person, query, route="search"):
+        return sorted(entry["name"] for entry in person.call(route, query=query)["entries"])
+
+    assert names(pia, "resume") == names(pia, "RÉSUMÉ") == ["Résumé Łódź.pdf", "resume.pdf"]
+    assert (names(pia, "INV-2026-0042"), names(pia, '"lodz resume"')) == (["INV_2026_0042.txt"], [])
+    assert pia.post("/members/set", path="/cv/Résumé Łódź.pdf", user="quy").ok
+    route = f"search?root={quy.post('/shared/list').json()['files'][0]['root']}"
+    assert (names(quy, "resume", route), names(quy, "0042", route)) == (["Résumé Łódź.pdf"], [])
 
 
 def test_an_answer_waits_for_extracted_lines_only_if_asked(server):
@@ -157,6 +249,7 @@ def test_a_zip_bomb_is_cut(server):
     fay.put("/bomb.docx", zipped("word/document.xml", b"<w:p><w:t>first</w:t></w:p>" + bytes(33 << 20) + b"<w:t>last</w:t>"))
     fay.put("/a.txt", b"last")
     assert (fay.finds("first"), fay.finds("last")) == (["/bomb.docx"], ["/a.txt"])
+    assert [hit["entry"]["path"] for hit in fay.page("last")["partly_searched"]] == ["/bomb.docx"]
 
 
 def test_only_what_a_person_may_read_now(server, tmp_path):
@@ -181,10 +274,7 @@ def test_only_what_a_person_may_read_now(server, tmp_path):
     assert sorted(roots) == ["/a.txt", "/b.txt", "/own.txt", "/single.txt"] and (roots["/b.txt"], roots["/own.txt"]) == (root, None)
     assert len(cem.call(f"search_contents?root={root}", query="celadon")["hits"]) == 2
 
-    command = [binary(), "drive", "--home", tmp_path]
-    login = ["login", server.web, "--user", "cem", "--password-stdin", "--ca", server.endpoint.ca_file]
-    subprocess.run(command + login, input=PASSWORD, text=True, capture_output=True, timeout=60, check=True)
-    printed = subprocess.run([*command, "search", "celadon", "jar"], text=True, capture_output=True, timeout=60, check=True).stdout
+    printed = run_search(server, "cem", tmp_path, "celadon", "jar").stdout
     assert "/b.txt (in bea/team)\n    celadon [2J jar\n" in printed
 
     bea.put("/single.txt", b"glaze")

@@ -59,10 +59,10 @@ pub(super) fn append(html: &str, text: &mut Text) {
         match name.as_slice() {
             b"td" | b"th" => text.separate('\t'),
             // Only styles separate the links of a menu.
-            b"a" | b"button" | b"label" | b"img" | b"input" => {
-                if is_start && text.text.ends_with(char::is_alphanumeric) {
-                    text.separate(' ');
-                }
+            b"a" | b"button" | b"label" | b"img" | b"input"
+                if is_start && text.text.ends_with(char::is_alphanumeric) =>
+            {
+                text.separate(' ');
             }
             block if is_in(BLOCKS, block) => text.separate(PARAGRAPH),
             _ => {}
