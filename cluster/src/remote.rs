@@ -51,7 +51,7 @@ pub trait RemoteStore: Send + Sync + 'static {
     /// Replaces all tags of the object.
     fn set_tags<'a>(&'a self, key: &'a str, version: Option<&'a str>, tags: &'a Pairs) -> RemoteFuture<'a, ()>;
 
-    /// Lists the latest versions, in the order of the bytes of their keys.
+    /// Lists the latest versions, in the order of the remote. That is the order of bytes, except at SeaweedFS.
     fn list<'a>(&'a self, options: &'a ListOptions) -> RemoteFuture<'a, ObjectPage>;
 
     /// Returns whether the bucket keeps old versions. A store that has no versioning says no.

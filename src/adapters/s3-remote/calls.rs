@@ -5,8 +5,8 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::remote::{
-    ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteErrorKind, RemoteFuture, RemoteHead,
-    RemoteObject, RemotePart, RemoteResult, RemoteStore, RemoteUpload, RemoteWritten,
+    ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteError, RemoteErrorKind, RemoteFuture,
+    RemoteHead, RemoteObject, RemotePart, RemoteResult, RemoteStore, RemoteUpload, RemoteWritten,
 };
 
 use crate::client::{Call, Client};
@@ -52,6 +52,10 @@ impl Client {
         // Only the body of an error tells a missing object from a missing bucket, or from the 404 of a proxy. If the
         // object has appeared in the meantime, dropping its body closes the connection.
         let object = self.get_object(key, &options).await?;
+        // SeaweedFS answers the GET of a folder, but not its HEAD.
+        if status == StatusCode::NOT_FOUND && object.head.etag.is_empty() && object.head.bytes == 0 {
+            return Err(RemoteError::new(RemoteErrorKind::NotFound, "the remote has only a folder with this name"));
+        }
         Ok(RemoteHead { bytes: object.range.end - object.range.start, ..object.head })
     }
 

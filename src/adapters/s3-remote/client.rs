@@ -342,11 +342,15 @@ fn whole(bytes: Bytes) -> RequestBody {
 }
 
 /// Returns whether the key still names an object below the prefix if a store or a proxy resolves it like a path.
+/// SeaweedFS also takes a backslash for a slash.
 fn stays_below_prefix(key: &str) -> bool {
-    let depth = key.split('/').try_fold(0_usize, |depth, name| match name {
-        "" | "." => Some(depth),
-        ".." => depth.checked_sub(1),
-        _ => Some(depth + 1),
-    });
-    depth.is_some_and(|depth| depth > 0)
+    let stays_below = |separators: &[char]| {
+        let depth = key.split(separators).try_fold(0_usize, |depth, name| match name {
+            "" | "." => Some(depth),
+            ".." => depth.checked_sub(1),
+            _ => Some(depth + 1),
+        });
+        depth.is_some_and(|depth| depth > 0)
+    };
+    stays_below(&['/']) && stays_below(&['/', '\\'])
 }

@@ -52,7 +52,7 @@ pub fn object_page(document: &Element, prefix: &str, options: &ListOptions) -> R
     for entry in document.children("Contents") {
         let key = relative_key(document, entry, "Key", prefix)?;
         // The empty key is the folder that some clients create for the prefix itself.
-        if key.as_str() <= options.start_after.as_deref().unwrap_or("") {
+        if key.is_empty() {
             continue;
         }
         page.objects.push(ListedObject {
@@ -66,8 +66,6 @@ pub fn object_page(document: &Element, prefix: &str, options: &ListOptions) -> R
     for entry in document.children("CommonPrefixes") {
         page.prefixes.push(relative_key(document, entry, "Prefix", prefix)?);
     }
-    page.objects.sort_by(|one, other| one.key.cmp(&other.key));
-    page.prefixes.sort();
     if is_truncated(document) {
         page.next = Some(field(document, "NextContinuationToken")?.to_owned());
         if page.next == options.token {

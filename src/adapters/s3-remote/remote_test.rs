@@ -112,6 +112,12 @@ async fn only_the_store_can_say_that_an_object_is_missing() {
 }
 
 #[tokio::test]
+async fn a_folder_of_seaweedfs_is_no_object() {
+    let (store, _) = serve(&[response(404, "", ""), response(200, &OBJECT.replace("abc", ""), "")]).await;
+    assert_eq!(kind(store.head("folder", &ReadOptions::default()).await), Some(Kind::NotFound));
+}
+
+#[tokio::test]
 async fn errors_have_their_kinds_and_no_redirect_is_followed() {
     let cases = [
         (error(503, "SlowDown"), Kind::Throttled),
@@ -168,7 +174,7 @@ async fn keys_and_metadata_are_encoded_and_no_key_leaves_the_prefix() {
     let mut options = PutOptions { tags: vec![("a b".into(), "c+d".into())], ..PutOptions::default() };
     options.headers.user_metadata.push(("name".into(), "Grüße".into()));
     store.put("a/../b//c +%ü?", &options, RemoteBody::from_bytes("x".into())).await.unwrap();
-    for key in ["", "/", ".", "../x", "a/../../x", "a/.."] {
+    for key in ["", "/", ".", "../x", "a/../../x", "a/..", "..\\x", "a\\b/../../x"] {
         assert_eq!(kind(store.delete(key, None).await), Some(Kind::Rejected), "{key}");
     }
     let request = requests.lock().concat();

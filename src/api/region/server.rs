@@ -102,7 +102,9 @@ impl RegionApi {
                 let permit = self.read_permits.clone().try_acquire_owned().map_err(overloaded)?;
                 let answer = answer.await?;
                 let throttle = self.known.throttle(record, &latest);
-                Ok(Body::from_stream(throttle.pace(stream::iter([Ok(answer)]), move |_| _ = &permit)))
+                Ok(Body::from_stream(
+                    throttle.pace(stream::iter([Ok::<_, onggi_cluster::Error>(answer)]), move |_| _ = &permit),
+                ))
             }
         }
     }
