@@ -2,6 +2,7 @@
 
 mod manage;
 mod mirror;
+pub(super) mod source;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -18,6 +19,8 @@ pub enum RemoteCommand {
     Tier { class: String, name: String },
     #[command(flatten)]
     Mirror(mirror::MirrorCommand),
+    /// Serve the objects of a remote from a bucket and fetch them, or show how far that is
+    Source(source::SourceArguments),
 }
 
 pub async fn run(client: &AdminClient, command: RemoteCommand, json: bool) -> Result<()> {
@@ -27,5 +30,6 @@ pub async fn run(client: &AdminClient, command: RemoteCommand, json: bool) -> Re
             tier::set(client, &class, &SetTier { remote: Some(name), ..SetTier::default() }, json).await
         }
         RemoteCommand::Mirror(command) => mirror::run(client, command, json).await,
+        RemoteCommand::Source(arguments) => source::run(client, arguments, json).await,
     }
 }

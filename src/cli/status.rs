@@ -1,12 +1,18 @@
 //! `onggi admin status`: shows the state of a node, its disks and its background tasks.
 
+use std::time::Duration;
+
 use anyhow::Result;
 
+use crate::cli::remote::source;
 use crate::cli::{scrub, tier};
-use onggi_admin::message::{LocalDisk, Status, describe_survival};
+use onggi_admin::message::{BucketSource, LocalDisk, Status, describe_survival};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::{output, progress};
 use onggi_formats::text::counted;
+
+/// The status answers without a quorum, but the list of sources does not.
+const SOURCES_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     let status: Status = client.get("/status").await?;
@@ -56,6 +62,12 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         println!("{name:<8}  {value}");
     }
     status.tiers.iter().for_each(|info| println!("tier      {}", tier::describe(info)));
+    if status.ready
+        && let Ok(Ok(sources)) =
+            tokio::time::timeout(SOURCES_TIMEOUT, client.get::<Vec<BucketSource>>("/sources")).await
+    {
+        sources.iter().for_each(|each| println!("source    {}", source::describe(each)));
+    }
     status.warnings.iter().for_each(|warning| println!("warning   {warning}"));
     // Only these alarms are printed here, because the lines above and below already show the others.
     let is_not_shown_elsewhere = |name: &str| {

@@ -30,11 +30,13 @@ use super::name::BucketName;
 use crate::access::authorization::{self, PolicyService};
 use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
+use crate::sources::{SourceService, SourcedBucket};
 
 #[derive(Clone)]
 pub struct BucketService {
     metadata: MetadataAccess,
     policies: PolicyService,
+    sources: SourceService,
     ignores_public_acls: bool,
 }
 
@@ -56,8 +58,13 @@ pub struct BucketSummary {
 const SUMMARIES_PAGE: usize = 1000;
 
 impl BucketService {
-    pub(super) fn new(metadata: MetadataAccess, policies: PolicyService, ignores_public_acls: bool) -> Self {
-        Self { metadata, policies, ignores_public_acls }
+    pub(super) fn new(
+        metadata: MetadataAccess,
+        policies: PolicyService,
+        sources: SourceService,
+        ignores_public_acls: bool,
+    ) -> Self {
+        Self { metadata, policies, sources, ignores_public_acls }
     }
 
     pub async fn create(&self, principal: &Principal, name: &BucketName, settings: NewBucket) -> Result<()> {
@@ -103,10 +110,18 @@ impl BucketService {
         Ok(has_all.then_some(bucket))
     }
 
-    /// Deletes a bucket that has no version, no delete marker and no upload.
+    /// Deletes a bucket that has no version, no delete marker and no upload. The objects of its source count, too.
     pub async fn delete(&self, principal: &Principal, name: &BucketName) -> Result<()> {
-        self.get(principal, name).await?;
-        self.metadata.delete_bucket(principal.user, name).await
+        let (owner, record) = self.get_with_owner(principal, name).await?;
+        let Some(bucket) = SourcedBucket::new(owner, &record) else {
+            return self.metadata.delete_bucket(principal.user, name).await;
+        };
+        if !Box::pin(self.sources.is_exhausted(&bucket)).await? {
+            return Err(Error::Refused(Refusal::BucketNotEmpty));
+        }
+        self.metadata.delete_bucket(principal.user, name).await?;
+        Box::pin(self.sources.release(&bucket)).await;
+        Ok(())
     }
 
     /// Deletes a bucket of the caller with all its content.

@@ -181,8 +181,12 @@ impl Error {
     pub(crate) fn from_read(error: onggi_cluster::Error) -> Self {
         match ExternalFault::from_error(&error) {
             Some(ExternalFault::Unreadable(reason)) => Self::LeftOut(reason.clone()),
-            Some(ExternalFault::Unavailable(_)) | None => Self::Cluster(error),
+            Some(ExternalFault::Unavailable(_) | ExternalFault::Changed) | None => Self::Cluster(error),
         }
+    }
+
+    pub(crate) fn is_changed_at_source(&self) -> bool {
+        matches!(self, Self::Cluster(error) if ExternalFault::from_error(error) == Some(&ExternalFault::Changed))
     }
 
     pub(super) fn unexpected(outcome: Outcome) -> Self {

@@ -5,6 +5,7 @@ mod copy;
 mod import;
 
 pub use copy::CopyResult;
+pub(crate) use copy::Tap;
 pub use import::{ImportEncryption, ImportResult, NewObject, NewVersion};
 pub use onggi_cluster::metadata::key::BucketSpace;
 pub use onggi_cluster::metadata::object::external::query::ListedBody;
@@ -34,7 +35,7 @@ pub trait MismatchObserver: Send + Sync {
 pub struct ExternalService {
     metadata: MetadataAccess,
     data: DataClient,
-    keys: KeyRing,
+    pub(crate) keys: KeyRing,
     observer: Arc<OnceLock<Box<dyn MismatchObserver>>>,
     /// Parts are replaced one at a time, so that the last part of a version is known to be the last.
     replacing_part: Arc<futures::lock::Mutex<()>>,

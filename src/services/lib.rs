@@ -20,6 +20,7 @@ pub mod rate_limits;
 pub mod remotes;
 pub mod replication;
 pub mod request_scope;
+pub mod sources;
 pub mod tiers;
 
 mod fresh;
@@ -81,6 +82,7 @@ use remotes::RemoteService;
 use replication::ReplicationService;
 use replication::outbox::OutboxService;
 use replication::regions::RegionService;
+use sources::{SourceCalls, SourceService};
 use tiers::TierService;
 
 /// All services of a node. It is cheap to clone.
@@ -119,6 +121,7 @@ pub struct Services {
     pub remotes: RemoteService,
     pub drive: DriveService,
     pub shares: ShareService,
+    pub sources: SourceService,
     pub encryption: EncryptionService,
     pub single_sign_on: SingleSignOn,
 }
@@ -134,6 +137,8 @@ pub struct ServiceOptions {
     pub live_events: Arc<LiveEvents>,
     /// Shared by the nodes of a process.
     pub dialect: Arc<dialect::DialectState>,
+    /// Shared by the nodes of a process.
+    pub source_calls: Arc<SourceCalls>,
     /// The length of a day for new lifecycle rules, in tests.
     pub lifecycle_day: Option<Duration>,
     /// Whether new buckets start with `IgnorePublicAcls`.
@@ -164,10 +169,20 @@ impl Services {
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
         let read_events = ReadEventService::new(metadata.clone(), live_events.clone());
+        let external = ExternalService::new(metadata.clone(), data.clone(), encryption.key_ring());
+        let sources = SourceService::new(
+            metadata.clone(),
+            data.clone(),
+            client.remotes(),
+            external.clone(),
+            options.source_calls,
+        );
         let objects = ObjectService::new(
             metadata.clone(),
             data.clone(),
             encryption.clone(),
+            external.clone(),
+            sources.clone(),
             live_events.clone(),
             options.etag_mode,
         );
@@ -177,11 +192,12 @@ impl Services {
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
         let mail = MailService::new(options.mail, metadata.clone(), accounts.clone(), master_key);
         let policies = PolicyService::new(metadata.clone());
-        let buckets = BucketService::new(metadata.clone(), policies.clone(), options.ignores_public_acls);
+        let buckets =
+            BucketService::new(metadata.clone(), policies.clone(), sources.clone(), options.ignores_public_acls);
         Self {
             access_logs: AccessLogService::new(identity.clone(), objects.clone()),
             backups,
-            external: objects.external.clone(),
+            external,
             losses,
             tiers: TierService::new(metadata.clone(), tiers, membership.cluster_id()),
             master_keys: master_key.clone(),
@@ -210,7 +226,8 @@ impl Services {
             notifications: NotificationService::new(metadata.clone(), master_key, read_events.clone()),
             live_events,
             read_events,
-            listing: ListingService::new(metadata.clone()),
+            listing: ListingService::new(metadata.clone(), sources.clone()),
+            sources,
             teams: TeamService::new(metadata.clone()),
             accounts,
             identity,

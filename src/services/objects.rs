@@ -10,6 +10,7 @@ mod classes;
 mod copy;
 pub mod encryption;
 pub(crate) mod found;
+mod from_source;
 mod left_out;
 pub mod listing;
 pub mod lock;
@@ -53,12 +54,14 @@ use crate::access::principal::Principal;
 use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::buckets::live_events::LiveEvents;
 use crate::drive::drive_bucket::DriveBucket;
-use crate::external::{BucketSpace, ExternalService};
+use crate::external::ExternalService;
 use crate::metadata_access::early_checks::{self, EarlyQuotaCheck};
 use crate::objects::body::{Body, BodyClaims, ChecksumClaim};
 use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, TargetBucket};
 use crate::objects::found::ContentReader;
 use crate::objects::found::{FoundObject, ObjectBytes};
+use crate::objects::from_source::AskSource;
+use crate::sources::{SourceService, SourcedBucket};
 
 #[derive(Clone)]
 pub struct ObjectService {
@@ -66,7 +69,8 @@ pub struct ObjectService {
     data: DataClient,
     content: ContentReader,
     encryption: EncryptionService,
-    pub(super) external: ExternalService,
+    external: ExternalService,
+    sources: SourceService,
     live_events: Arc<LiveEvents>,
     /// The mode of buckets that have none of their own.
     default_etag_mode: ETagMode,
@@ -112,12 +116,13 @@ impl ObjectService {
         metadata: MetadataAccess,
         data: DataClient,
         encryption: EncryptionService,
+        external: ExternalService,
+        sources: SourceService,
         live_events: Arc<LiveEvents>,
         default_etag_mode: ETagMode,
     ) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
-        let external = ExternalService::new(metadata.clone(), data.clone(), encryption.key_ring());
-        Self { metadata, data, content, encryption, external, live_events, default_etag_mode }
+        Self { metadata, data, content, encryption, external, sources, live_events, default_etag_mode }
     }
 
     /// Returns the mode for a new body. Drives show the MD5s of their files, and an import verifies its copy by them.
@@ -216,21 +221,32 @@ impl ObjectService {
 
     /// Returns the key range to write to, and the lifecycle rules. Fails early if the condition does not hold or the body
     /// exceeds the quota. The final decision is made by `apply`.
-    pub(crate) async fn admit(
+    pub(crate) fn admit(
         &self,
         principal: &Principal,
         target: &ObjectTarget,
         condition: &WriteCondition,
         bytes: Option<u64>,
+    ) -> impl Future<Output = Result<InBucket<Option<LifecycleRecord>>>> {
+        self.admit_once(principal, target, condition, bytes, AskSource::IfNeeded)
+    }
+
+    async fn admit_once(
+        &self,
+        principal: &Principal,
+        target: &ObjectTarget,
+        condition: &WriteCondition,
+        bytes: Option<u64>,
+        ask: AskSource,
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
         self.metadata.require_level(condition.needed_level()).await?;
         let incoming = EarlyQuotaCheck::new(principal, bytes);
         let key = target.key.as_str().to_owned();
-        let condition = condition.clone();
+        let checked = condition.clone();
         let admitted = self
             .metadata
             .read_object(principal, target, move |view, owner, bucket| {
-                let condition_result = early_checks::check_condition(view, owner, bucket, &key, &condition)?;
+                let condition_result = early_checks::check_condition(view, owner, bucket, &key, &checked)?;
                 let quota_result =
                     incoming.check(view, owner, Some(bucket), || replaced_bytes(view, owner, bucket, &key))?;
                 Ok(match condition_result.and(quota_result) {
@@ -240,17 +256,33 @@ impl ObjectService {
             })
             .await?;
         let InBucket { owner, bucket, found } = admitted;
+        if ask == AskSource::IfNeeded
+            && *condition != WriteCondition::None
+            && let Some(bucket) = SourcedBucket::new(owner, &bucket)
+        {
+            return self.admit_through_source(bucket, principal, target, condition, bytes).await;
+        }
         let (rules, headroom) = found.map_err(Error::Refused)?;
         self.metadata.check_headroom(principal, headroom).await?;
         Ok(InBucket { owner, bucket, found: rules })
     }
 
     /// Returns the requested version of a key, if it is an object, and if its ACL gives what the principal needs.
-    pub async fn find(
+    pub fn find(
         &self,
         principal: &Principal,
         target: &ObjectTarget,
         selector: VersionSelector,
+    ) -> impl Future<Output = Result<FoundObject>> {
+        self.find_once(principal, target, selector, AskSource::IfNeeded)
+    }
+
+    async fn find_once(
+        &self,
+        principal: &Principal,
+        target: &ObjectTarget,
+        selector: VersionSelector,
+        ask: AskSource,
     ) -> Result<FoundObject> {
         let key = target.key.as_str().to_owned();
         let in_bucket = self
@@ -288,6 +320,12 @@ impl ObjectService {
                 Ok(Some((version, is_latest, manifest, expiry, is_encrypted)))
             })
             .await?;
+        if in_bucket.found.is_none()
+            && ask == AskSource::IfNeeded
+            && let Some(bucket) = SourcedBucket::new(in_bucket.owner, &in_bucket.bucket)
+        {
+            return self.find_through_source(bucket, principal, target, selector).await;
+        }
         let missing = match selector {
             VersionSelector::Latest => Refusal::NoSuchKey,
             VersionSelector::Null | VersionSelector::Id(_) | VersionSelector::Alias(_) => Refusal::NoSuchVersion,
@@ -316,7 +354,7 @@ impl ObjectService {
         let VersionKind::Object(object) = version.kind else {
             return Err(Error::DeleteMarker { marker: Box::new(version), is_explicit_version });
         };
-        Ok(FoundObject {
+        let found = FoundObject {
             owner: in_bucket.owner,
             bucket: in_bucket.bucket,
             key: target.key.clone(),
@@ -338,7 +376,9 @@ impl ObjectService {
             restore,
             object,
             manifest,
-        })
+        };
+        self.sources.keep(&found);
+        Ok(found)
     }
 
     /// Reads the data of a version. Returns `Vanished` if the version was replaced or moved since it was found.
@@ -350,6 +390,9 @@ impl ObjectService {
             return Box::pin(sealed::read(&self.content, found.stored(), unsealed, range)).await;
         }
         CustomerKey::check(found.customer_key.as_ref(), &found.customer_key_check)?;
+        if let Some(flight) = self.sources.keep(found) {
+            return self.read_with_flight(flight, found, range).await;
+        }
         let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), found.customer_key.as_ref()).await?;
         self.content.read_with(own_key, &found.stored(), range).await
     }
@@ -403,6 +446,9 @@ impl ObjectService {
         }
         if deletions.is_empty() {
             return Ok(Vec::new());
+        }
+        if let Some(bucket) = SourcedBucket::new(in_bucket.owner, &in_bucket.bucket) {
+            self.resolve_deletions(bucket, in_bucket.bucket.object_lock.is_some(), &deletions).await?;
         }
         let mut deletes: Vec<DeleteObject> = deletions
             .into_iter()
@@ -487,29 +533,6 @@ impl ObjectService {
         bucket: &'a BucketRecord,
     ) -> DriveBucket<'a> {
         DriveBucket { metadata: &self.metadata, principal, owner, bucket }
-    }
-
-    /// Commits a copy or a rename. If the source has external bodies, they are copied in first.
-    async fn write_sharing(
-        &self,
-        principal: &Principal,
-        target_bucket: (OwnerKey, &BucketRecord),
-        change: OwnerChange,
-    ) -> Result<ObjectWritten> {
-        match self.write(principal, target_bucket, change.clone()).await {
-            Err(Error::Refused(Refusal::ExternalBody)) => {}
-            result => return result,
-        }
-        let (bucket, key, selector) = match &change {
-            OwnerChange::CopyObject { copy, .. } => {
-                (copy.source_bucket, &copy.source_key, VersionSelector::Id(copy.source_version))
-            }
-            OwnerChange::RenameObject { bucket, source, .. } => (*bucket, source, VersionSelector::Latest),
-            _ => return Err(Error::Refused(Refusal::ExternalBody)),
-        };
-        let source = BucketSpace::new(target_bucket.0, target_bucket.1.id).sibling(bucket);
-        Box::pin(self.external.copy_version(source, key, selector)).await?;
-        self.write(principal, target_bucket, change).await
     }
 
     async fn write(

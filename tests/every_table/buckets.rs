@@ -17,10 +17,12 @@ use onggi_cluster::metadata::object::{ETag, ObjectHeaders, StorageClass, Version
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::region::{MirrorBucket, MirroredSettings};
+use onggi_cluster::metadata::remote::{self, RemoteChange, RemoteSettings};
 use onggi_cluster::metadata::replication::{
     Destination, DestinationId, RefillOutbox, ReplicaTags, ReplicationRule, RuleFilter, SetReplicaTags, SetReplication,
     SettleOutbox, Settled, Settlement,
 };
+use onggi_cluster::metadata::source::{BucketSource, SetSource, SetSourceJob, SourceId, SourceJob, SourceProgress};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::testing::put_object;
 use onggi_cluster::metadata::transition::{MoveStep, RestoreObject};
@@ -60,6 +62,7 @@ pub async fn fill(store: &Store, user: UserId) -> Obstacles {
     fill_plain(&Bucket::create(store, user, "plain", false).await).await;
     fill_waiting(&Bucket::create(store, user, BOUNDARY, false).await).await;
     fill_destination(&Bucket::create(store, user, "destination", false).await).await;
+    fill_sourced(&Bucket::create(store, user, "sourced", false).await).await;
     let locked = Bucket::create(store, user, "locked", true).await;
     let held = fill_lock_check(&locked).await;
     let dropped = Bucket::create(store, user, "dropped", false).await;
@@ -189,6 +192,37 @@ async fn fill_lock_check(bucket: &Bucket<'_>) -> VersionId {
     let outcome = bucket.store.cluster.metadata().commit(drop).await.unwrap();
     assert_eq!(outcome, Outcome::Refused(Refusal::VersionLocked));
     held
+}
+
+/// Gives a bucket a source with a paused job, and deletes two of the source's objects.
+async fn fill_sourced(bucket: &Bucket<'_>) {
+    let add =
+        RemoteChange::AddRemote { name: "source".to_owned(), settings: RemoteSettings::default(), is_read_only: true };
+    bucket.store.commit_system(SystemChange::ChangeRemote(add)).await;
+    let remote = bucket.store.read_system(|view| remote::remote_by_name(view, "source")).await.unwrap().id;
+    // A backup fails unless the source is complete.
+    let source = BucketSource { id: SourceId(1), remote, is_complete: true };
+    bucket.set(BucketSetting::Source(SetSource { expected: None, source: Some(source) })).await;
+    let job = SourceJob {
+        user: bucket.user,
+        bucket: bucket.id,
+        bucket_name: bucket.name.to_owned(),
+        source: source.id,
+        remote,
+        created_ms: bucket.store.now_ms(),
+        is_paused: true,
+        progress: SourceProgress::default(),
+    };
+    bucket
+        .store
+        .commit_system(SystemChange::SetSourceJob(Box::new(SetSourceJob { expected: None, job: Some(job) })))
+        .await;
+    for key in ["a", "z"] {
+        bucket.put(key, SMALL).await;
+        bucket.delete(key, VersionSelector::Latest, 1).await;
+    }
+    bucket.put("kept", SMALL).await;
+    bucket.put("other", SMALL).await;
 }
 
 /// Drops a bucket that has a usage history. Its rows are kept, because it is not marked as dropped.

@@ -36,7 +36,7 @@ const FILLER_NAMES: usize = 300;
 /// Gives each name in the user's buckets a range of its own.
 pub async fn divide_all(store: &Store, user: UserId) {
     let records = store.records().await;
-    for bucket in [REPLICATED, "plain", BOUNDARY, "locked"] {
+    for bucket in [REPLICATED, "plain", BOUNDARY, "locked", "sourced"] {
         let mut source = home_of(store, user, bucket).await;
         let mut names = BTreeSet::new();
         for row in records.rows() {

@@ -33,6 +33,7 @@ mod service_unit;
 mod setup;
 mod shares;
 mod slow_put;
+mod sources;
 mod spread;
 mod start;
 mod stop;

@@ -149,6 +149,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::AssignMirror { remote, mirror } => {
             replication::apply::mirror::assign(draft, *remote, mirror.as_ref())
         }
+        SystemChange::SetSourceJob(set) => crate::source::apply::set_job(draft, set),
         SystemChange::SetDialect { dialect, expected } => crate::dialect::set(draft, *dialect, *expected),
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),
         SystemChange::ChangePerson(change) => account::person::change(draft, change),
@@ -299,6 +300,11 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
             object::external::apply::import_versions(draft, owner, *bucket, versions)
         }
         OwnerChange::SettleBody(settle) => object::external::apply::settle_body(draft, owner, settle),
+        OwnerChange::AdoptVersion(adopt) => crate::source::apply::adopt_version(draft, owner, adopt),
+        OwnerChange::ForgetVersion(forget) => crate::source::apply::forget_version(draft, owner, forget),
+        OwnerChange::ClearSourceMarks { bucket, from } => {
+            crate::source::apply::clear_marks(draft, owner, *bucket, from)
+        }
         OwnerChange::SetObjectAcl { bucket, key, version, acl } => {
             acl::set_object_acl(draft, owner, *bucket, key, *version, acl.as_ref())
         }

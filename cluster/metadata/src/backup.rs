@@ -31,6 +31,7 @@ use crate::object::{Compression, Content, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::remote::{RemoteUse, RemoteUseRecord};
 use crate::segments::stored_bytes;
+use crate::source::{SourceJob, SourceProgress};
 use crate::spread::SpreadKeysRecord;
 use crate::tree::TreeRecord;
 use crate::view::{KeyRange, MetadataView, record};
@@ -246,7 +247,8 @@ fn replace_blob_ids(
 }
 
 /// Marks the external bodies that waited when the backup was made as left out, in every record that says so. Otherwise,
-/// their readers would wait for a source that the restored cluster does not have.
+/// their readers would wait for a source that the restored cluster does not have. It does have the sources of
+/// buckets.
 fn leave_out_external(row: &mut StoredRow, level: Level) -> Result<()> {
     let reason = || "it had not been copied from the earlier store when the restored backup was made".to_owned();
     let level = level.max(Level(4));
@@ -258,12 +260,15 @@ fn leave_out_external(row: &mut StoredRow, level: Level) -> Result<()> {
         }
         Key::Bucket(_, BucketKey::ExternalBody { .. }) => {
             let mut body = <ExternalBodyRecord as format::Record>::from_bytes(&row.value)?;
-            body.left_out.get_or_insert_with(reason);
-            row.value = format::Record::to_bytes_at(&body, level);
+            if !body.is_at_source {
+                body.left_out.get_or_insert_with(reason);
+                row.value = format::Record::to_bytes_at(&body, level);
+            }
         }
         _ => {
             if let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)?
                 && let Some((Content::External { body }, _)) = referencing.content()
+                && body.remote.is_none()
             {
                 body.left_out.get_or_insert_with(reason);
                 row.value = referencing.to_bytes_at(level);
@@ -430,6 +435,11 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
             }
         }
         SystemKey::Remote(_) => return crate::remote::restore(draft, read(row)?),
+        // The bucket was read at another instant than its job, so the job begins again.
+        SystemKey::SourceJob { .. } => {
+            draft.put(row.key.to_vec(), &SourceJob { progress: SourceProgress::default(), ..read(row)? });
+            return Ok(());
+        }
         // A backup has no tiers.
         SystemKey::RemoteUse { .. } if matches!(read::<RemoteUseRecord>(row)?.used_by, RemoteUse::TierOf { .. }) => {
             return Ok(());

@@ -26,6 +26,7 @@ use crate::object::Pairs;
 use crate::object::lock::{BucketLock, DefaultRetention};
 use crate::object::opaque::ETagMode;
 use crate::outcome::{Outcome, Refusal};
+use crate::source::{self, BucketSource, SetSource};
 use crate::storage_class::StorageClass;
 
 // ---- one owner's records ----
@@ -100,6 +101,12 @@ pub struct BucketRecord {
     /// versioning.
     #[since(level = 4)]
     pub has_mirror: bool,
+    /// The remote whose objects count as the bucket's own.
+    #[since(level = 4)]
+    pub source: Option<BucketSource>,
+    /// Whether a source was ever set. Setting it again after its end would bring back deleted objects.
+    #[since(level = 4)]
+    pub has_had_source: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -182,6 +189,8 @@ impl BucketRecord {
             default_class: StorageClass::Standard,
             has_immediate_transitions: false,
             has_mirror: false,
+            source: None,
+            has_had_source: false,
         }
     }
 
@@ -314,6 +323,8 @@ pub enum BucketSetting {
     /// The storage class of new objects whose request names none.
     #[tag(133, level = 4)]
     DefaultClass(StorageClass),
+    #[tag(125, level = 4)]
+    Source(SetSource),
 }
 
 impl BucketSetting {
@@ -336,6 +347,7 @@ impl BucketSetting {
             Self::Quota(quota_bytes) => bucket.record.quota_bytes = *quota_bytes,
             Self::ETagMode(mode) => bucket.record.etag_mode = *mode,
             Self::DefaultClass(class) => bucket.record.default_class = *class,
+            Self::Source(set) => source::apply::set_source(&mut bucket, *set)?,
             Self::Logging(target) => bucket.record.log_target.clone_from(target),
             Self::Website(website) => bucket.record.website.clone_from(website),
             Self::Policy(document) => {

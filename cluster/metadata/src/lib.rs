@@ -38,6 +38,7 @@ pub mod remote;
 pub mod replication;
 pub mod secret_box;
 pub mod segments;
+pub mod source;
 pub mod spread;
 pub mod storage_class;
 pub mod system_change;

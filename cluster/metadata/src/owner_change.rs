@@ -23,6 +23,7 @@ use crate::region::MirrorBucket;
 use crate::replication::marks::MarkChange;
 use crate::replication::mirror::SettleMirror;
 use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
+use crate::source::{AdoptVersion, ForgetVersion};
 use crate::storage_class::StorageClass;
 use crate::transition::{MoveStep, RestoreObject};
 use crate::tree::Author;
@@ -91,6 +92,16 @@ pub enum OwnerChange {
     #[tag(237, level = 4)]
     #[effects(regions = Sent, quota = Free)]
     SettleBody(SettleBody),
+    #[tag(122, level = 4 as SOURCES_LEVEL)]
+    #[effects(regions = Sent, quota = Exempt)]
+    AdoptVersion(AdoptVersion),
+    #[tag(123, level = 4)]
+    #[effects(regions = Sent, quota = Free)]
+    ForgetVersion(ForgetVersion),
+    /// Deletes one batch of the marks of a source that has ended, from the key `from` on.
+    #[tag(124, level = 4)]
+    #[effects(regions = Local, quota = Free)]
+    ClearSourceMarks { bucket: BucketId, from: String },
     /// Renames an object. With versioning, the source stays as an older version. It counts against the quota, but no
     /// byte is stored again.
     #[tag(8, level = 1, omits(token))]

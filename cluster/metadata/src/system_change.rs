@@ -25,6 +25,7 @@ use crate::rate_limit::RateLimitRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
 use crate::remote::{RemoteChange, RemoteId};
 use crate::replication::mirror::MirrorRecord;
+use crate::source::SetSourceJob;
 use crate::tier::TierChange;
 use crate::transfer::TransferChange;
 use crate::volume::tolerance::FailureTolerance;
@@ -308,6 +309,9 @@ pub enum SystemChange {
     #[tag(105, level = 4 as MIRRORS_LEVEL)]
     #[effects(regions = Local)]
     AssignMirror { remote: RemoteId, mirror: Option<MirrorRecord> },
+    #[tag(122, level = 4)]
+    #[effects(regions = Local)]
+    SetSourceJob(Box<SetSourceJob>),
     #[tag(93, level = 2)]
     #[effects(regions = Sent)]
     ChangePerson(PersonChange),

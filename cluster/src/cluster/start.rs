@@ -400,7 +400,7 @@ impl StartingCluster {
                 background_bodies_max: options.background_bodies_max,
                 code: options.code,
                 encryption: options.encryption.clone().map(|options| Encryption { options, level: level.clone() }),
-                external_source: options.external_source.clone(),
+                external_source: options.external_source.with_remotes(parts.metadata.remotes()),
             },
             repair_interval: options.repair.pass_interval,
             repair_rate,

@@ -1,6 +1,8 @@
 //! Reads external bodies from their source (docs/internals/external-bodies.md).
 //! Invariant: a read returns exactly the bytes of its range, or ends with an error.
 
+mod at_source;
+
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,6 +15,7 @@ use parking_lot::RwLock;
 use crate::data::ContentStream;
 use crate::error::{Error, ErrorKind};
 use crate::metadata::object::external::ExternalBody;
+use crate::remote::Remotes;
 
 pub type ExternalStream = BoxStream<'static, Result<Bytes, ExternalFault>>;
 
@@ -39,6 +42,9 @@ pub enum ExternalFault {
     /// The source cannot read the body. Clients see the reason.
     #[error("{0}")]
     Unreadable(String),
+    /// The source of a bucket has replaced or deleted the object since its record was made.
+    #[error("the object has changed at the source of its bucket")]
+    Changed,
 }
 
 impl ExternalFault {
@@ -51,7 +57,7 @@ impl ExternalFault {
 impl From<ExternalFault> for Error {
     fn from(fault: ExternalFault) -> Self {
         let kind = match fault {
-            ExternalFault::Unavailable(_) => ErrorKind::Unavailable,
+            ExternalFault::Unavailable(_) | ExternalFault::Changed => ErrorKind::Unavailable,
             ExternalFault::Unreadable(_) => ErrorKind::Corrupt,
         };
         Self::from_source(kind, fault)
@@ -60,7 +66,11 @@ impl From<ExternalFault> for Error {
 
 /// The external source of a node, which can be set after the node has started. Clones share the source.
 #[derive(Clone, Default)]
-pub struct ExternalSourceHandle(Arc<RwLock<Option<Arc<dyn ExternalSource>>>>);
+pub struct ExternalSourceHandle {
+    source: Arc<RwLock<Option<Arc<dyn ExternalSource>>>>,
+    /// Reads the bodies that are at the sources of buckets.
+    remotes: Option<Remotes>,
+}
 
 impl fmt::Debug for ExternalSourceHandle {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -70,7 +80,11 @@ impl fmt::Debug for ExternalSourceHandle {
 
 impl ExternalSourceHandle {
     pub fn set(&self, source: Arc<dyn ExternalSource>) {
-        *self.0.write() = Some(source);
+        *self.source.write() = Some(source);
+    }
+
+    pub(crate) fn with_remotes(&self, remotes: Remotes) -> Self {
+        Self { source: self.source.clone(), remotes: Some(remotes) }
     }
 
     /// Reads a range of a body, even if it is left out. The range counts from the start of the body.
@@ -78,11 +92,18 @@ impl ExternalSourceHandle {
         if range.is_empty() {
             return Box::pin(stream::empty());
         }
-        let Some(source) = self.0.read().clone() else {
+        let in_version = body.offset + range.start..body.offset + range.end;
+        let pieces = match body.remote {
+            Some(remote) => self.remotes.clone().map(|remotes| at_source::read(remotes, remote, body, in_version)),
+            None => {
+                let source = self.source.read().clone();
+                source.map(|source| source.read(&body.locator, in_version, purpose))
+            }
+        };
+        let Some(pieces) = pieces else {
             let reason = "the object is still in the store that is being taken over, which this machine cannot read";
             return failed(ExternalFault::Unavailable(reason.to_owned()));
         };
-        let pieces = source.read(&body.locator, body.offset + range.start..body.offset + range.end, purpose);
         Box::pin(stream::try_unfold((pieces, range.end - range.start), next_piece))
     }
 }

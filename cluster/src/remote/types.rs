@@ -8,6 +8,7 @@ use futures::stream::{self, BoxStream};
 use md5::{Digest, Md5};
 
 use crate::error::Result;
+use crate::metadata::object::lock::ObjectLock;
 use crate::metadata::object::{ObjectHeaders, Pairs};
 use crate::remote::RemoteResult;
 
@@ -40,6 +41,8 @@ pub struct RemoteHead {
     pub storage_class: Option<String>,
     /// Whether the remote says that it encrypts the object, so that the ETag may be no MD5.
     pub is_encrypted: bool,
+    /// Stores tell it only to a key that may read retention and legal holds.
+    pub lock: ObjectLock,
 }
 
 pub struct RemoteObject {
@@ -113,6 +116,8 @@ pub struct ObjectPage {
     pub prefixes: Vec<String>,
     /// `None` on the last page.
     pub next: Option<String>,
+    /// Whether the store lists folder by folder, as if the slash came before all other characters. SeaweedFS does.
+    pub is_by_folder: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

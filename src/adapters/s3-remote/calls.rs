@@ -171,7 +171,12 @@ impl RemoteStore for Client {
                 .query_if("start-after", start_after.map(|key| self.full_key(key)).as_deref())
                 .query_if("continuation-token", options.token.as_deref());
             let response = self.document(call, "ListBucketResult").await?;
-            documents::object_page(response.body(), &self.settings.prefix, options)
+            let mut page = documents::object_page(response.body(), &self.settings.prefix, options)?;
+            // A proxy may have replaced the header.
+            page.is_by_folder = headers::text(response.headers(), "server")
+                .is_some_and(|name| name.starts_with("SeaweedFS"))
+                || !page.objects.is_sorted_by(|one, next| one.key <= next.key);
+            Ok(page)
         })
     }
 

@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use http::response::Parts;
 use http::{HeaderMap, StatusCode};
+use onggi_cluster::metadata::object::lock::{ObjectLock, Retention, RetentionMode};
 use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
 use onggi_cluster::remote::{PutOptions, ReadOptions, RemoteError, RemoteErrorKind, RemoteHead, RemoteResult};
 use onggi_formats::http::encoded_word;
-use onggi_formats::http::timestamp::parse_http_date;
+use onggi_formats::http::timestamp::{parse_http_date, parse_iso_8601};
 use onggi_formats::percent::segment;
 
 const METADATA_PREFIX: &str = "x-amz-meta-";
@@ -117,8 +118,23 @@ pub fn parse_object(head: &Parts, options: &ReadOptions) -> RemoteResult<(Remote
         tag_count: text(headers, "x-amz-tagging-count").and_then(|count| count.parse().ok()),
         storage_class: text(headers, "x-amz-storage-class"),
         is_encrypted: headers.keys().any(|name| name.as_str().starts_with("x-amz-server-side-encryption")),
+        lock: parse_lock(headers)?,
     };
     Ok((head, range))
+}
+
+fn parse_lock(headers: &HeaderMap) -> RemoteResult<ObjectLock> {
+    let mode = match text(headers, "x-amz-object-lock-mode").as_deref() {
+        Some("GOVERNANCE") => Some(RetentionMode::Governance),
+        Some("COMPLIANCE") => Some(RetentionMode::Compliance),
+        _ => None,
+    };
+    let retention = mode.map(|mode| {
+        let until_s = text(headers, "x-amz-object-lock-retain-until-date").as_deref().and_then(parse_iso_8601);
+        until_s.map(|until_s| Retention { mode, until_s }).ok_or_else(|| lacks("end of retention"))
+    });
+    let legal_hold = text(headers, "x-amz-object-lock-legal-hold").map(|hold| hold == "ON");
+    Ok(ObjectLock { retention: retention.transpose()?, legal_hold })
 }
 
 pub fn content_length(headers: &HeaderMap) -> RemoteResult<u64> {

@@ -24,6 +24,7 @@ mod rate_limits;
 mod regions;
 mod remotes;
 mod second_factor;
+mod sources;
 mod spaces;
 mod storage;
 mod teams;
@@ -72,6 +73,7 @@ pub fn subjects() -> Vec<Subject> {
         remotes::subject(),
         mirrors::subject(),
         tiers::subject(),
+        sources::subject(),
         backup::subject(),
     ]
 }

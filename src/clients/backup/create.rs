@@ -4,7 +4,7 @@
 //! Invariant: the owners to copy are taken from the backup's own accounts, so that no kind of owner can be left out.
 //! The accounts come last, because an object may be encrypted with a new version of a named key.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 
 use crate::repository::{
     Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, external_bodies_in, pieces,
+    unfetched_buckets_in,
 };
 use crate::{JOBS, Job};
 
@@ -58,6 +59,8 @@ struct Stored {
     unfinished: HashMap<String, Vec<ReferencedBlob>>,
     /// The number of waiting external bodies in each pack that this run has stored. Earlier packs have none.
     waiting_bodies: HashMap<String, u64>,
+    /// Likewise, the buckets whose sources are not complete.
+    unfetched_buckets: HashMap<String, Vec<String>>,
     /// Whether existing files are written again.
     is_full: bool,
 }
@@ -167,6 +170,7 @@ impl Job<'_> {
                         packs: Vec::new(),
                         lost: Vec::new(),
                         waiting_bodies: 0,
+                        unfetched_buckets: BTreeSet::new(),
                     });
                 }
                 return Ok((accounts, copied));
@@ -202,6 +206,8 @@ impl Job<'_> {
                 let lost = failed.into_iter().collect();
                 let waiting_bodies: u64 =
                     packs.iter().filter_map(|pack| stored.lock().waiting_bodies.get(pack).copied()).sum();
+                let unfetched = packs.iter().filter_map(|pack| stored.lock().unfetched_buckets.get(pack).cloned());
+                let unfetched_buckets = unfetched.flatten().collect();
                 return Ok(UserPacks {
                     id,
                     name: owner.name.clone(),
@@ -209,6 +215,7 @@ impl Job<'_> {
                     packs,
                     lost,
                     waiting_bodies,
+                    unfetched_buckets,
                 });
             }
             copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
@@ -250,10 +257,13 @@ impl Job<'_> {
                 let mut waiting_bodies = 0;
                 for (key, body) in external_bodies_in(&records)? {
                     match body.left_out {
-                        Some(reason) => eprintln!("the takeover has left out the data of `{key}`: {reason}"),
-                        None => waiting_bodies += 1,
+                        Some(reason) if !body.is_at_source => {
+                            eprintln!("the takeover has left out the data of `{key}`: {reason}")
+                        }
+                        _ => waiting_bodies += 1,
                     }
                 }
+                let unfetched_buckets = unfetched_buckets_in(&records)?;
                 let bytes = records.len() + payloads.len();
                 let replace = stored.lock().is_full;
                 if self.repository.put_pack(&name, records, payloads, replace).await? {
@@ -262,6 +272,7 @@ impl Job<'_> {
                 let mut stored = stored.lock();
                 stored.unfinished.insert(name.clone(), blobs.into_iter().map(|(layout, _)| layout).collect());
                 stored.waiting_bodies.insert(name.clone(), waiting_bodies);
+                stored.unfetched_buckets.insert(name.clone(), unfetched_buckets);
                 stored.packs.insert(name.clone());
             }
             Ok(name)

@@ -255,9 +255,15 @@ impl Report {
     fn waiting_bodies(&self, snapshot: &Snapshot) {
         for user in snapshot.users.iter().filter(|user| user.waiting_bodies > 0) {
             self.problem(format!(
-                "{}: the backup lacks the data of {} objects or parts, which the takeover had not copied yet: make a \
-                 backup when the takeover has finished",
+                "{}: the backup lacks the data of {} objects or parts, which the takeover had not copied yet, or which \
+                 are still at the source of their bucket: make a backup when they are here",
                 user.name, user.waiting_bodies
+            ));
+        }
+        for bucket in snapshot.users.iter().flat_map(|user| &user.unfetched_buckets) {
+            self.problem(format!(
+                "the backup lacks the objects of the bucket {bucket} that are not fetched from its source yet: make a \
+                 backup when the source is complete"
             ));
         }
     }

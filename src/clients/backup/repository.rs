@@ -3,7 +3,7 @@
 //!
 //! Invariant: a snapshot is written after all files that it names, and deleted before them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -13,6 +13,7 @@ use onggi_admin_wire::message::backup::{PIECE_BYTES, blob_text};
 use onggi_cli_support::output;
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob, StoredRow};
+use onggi_metadata::bucket::BucketRecord;
 use onggi_metadata::key::{self, BucketKey, Key, OwnerTableKey, SystemKey, TreeKey};
 use onggi_metadata::object::external::ExternalBodyRecord;
 use onggi_observability::logging::machine;
@@ -64,12 +65,15 @@ pub struct UserPacks {
     /// The number of external bodies that were not copied into the cluster yet.
     #[serde(default)]
     pub waiting_bodies: u64,
+    /// The buckets whose objects were not all fetched from their sources yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unfetched_buckets: BTreeSet<String>,
 }
 
 impl UserPacks {
     /// Returns whether the backup has all bytes that the packs refer to, except the bodies that are left out.
     pub fn is_complete(&self) -> bool {
-        self.lost.is_empty() && self.waiting_bodies == 0
+        self.lost.is_empty() && self.waiting_bodies == 0 && self.unfetched_buckets.is_empty()
     }
 }
 
@@ -366,6 +370,20 @@ pub fn blobs_in(records: &[u8]) -> Result<Vec<(ReferencedBlob, Bytes)>> {
         blobs.extend(ReferencedBlob::all_in(&row)?.into_iter().map(|layout| (layout, row.key.clone())));
     }
     Ok(blobs)
+}
+
+/// Returns the names of the buckets in a pack whose sources are not complete.
+pub fn unfetched_buckets_in(records: &[u8]) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for row in Pack::from_bytes(records)?.rows {
+        if let Key::Bucket(_, BucketKey::Bucket) = key::parse(&row.key)? {
+            let bucket = BucketRecord::from_bytes(&row.value)?;
+            if bucket.source.is_some_and(|source| !source.is_complete) {
+                names.push(bucket.name);
+            }
+        }
+    }
+    Ok(names)
 }
 
 /// Returns the external bodies in a pack, each with the key of its object.

@@ -9,6 +9,7 @@
 extern crate onggi_cli_support;
 
 mod access;
+mod as_source;
 mod ceph;
 mod directory;
 mod listing;
@@ -100,6 +101,16 @@ pub struct ImportArguments {
     /// Also copy the users and access keys of MinIO or Ceph, with their rights
     #[arg(long)]
     with_users: bool,
+    /// Copy no objects, but make each bucket of the other store the source of its bucket here, so that applications can
+    /// switch at once. Buckets with versioning are still copied
+    #[arg(long, conflicts_with_all = ["directories", "delete", "check"])]
+    as_source: bool,
+    /// Give buckets with versioning a source, too. Their older versions and delete markers stay behind
+    #[arg(long, requires = "as_source", conflicts_with = "with_acls")]
+    latest_only: bool,
+    /// Fetch objects from the sources only when clients ask for them, until their jobs are resumed
+    #[arg(long, requires = "as_source")]
+    paused: bool,
     /// Number of object keys that are copied in parallel
     #[arg(long, value_name = "NUMBER", default_value_t = JOBS, value_parser = clap::value_parser!(u16).range(1..=256))]
     jobs: u16,
@@ -329,6 +340,7 @@ impl Import<'_> {
                 .import(NewBucket { name, has_versions: bucket.has_versions, has_locks }, &self.report)
                 .await
                 .context(Interrupted)?,
+            None if self.follows_later(bucket) => self.set_source(bucket).await.map(|()| true)?,
             None => {
                 self.for_each_key(bucket, async |key, source_side, target_side| {
                     self.import_key(bucket, key, source_side, target_side).await

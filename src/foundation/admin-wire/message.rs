@@ -21,6 +21,7 @@ mod region;
 mod remote;
 pub mod second_factor;
 mod setup;
+mod source;
 pub mod space;
 mod status;
 mod storage_class;
@@ -54,6 +55,7 @@ pub use region::{
 };
 pub use remote::{AddRemote, Remote, RemoteList, UpdateRemote};
 pub use setup::{AppliedSetup, ApplySetup};
+pub use source::{BucketSource, SetSource, SourceState};
 pub use status::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safety, Scrub, Status, Sweep};
 pub use status::{describe_losses, describe_survival};
 pub use storage_class::SetBucketClass;

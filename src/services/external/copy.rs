@@ -1,6 +1,8 @@
 //! Copies an external body into the store, and puts the copy in its place.
 //! Invariant: a copy replaces its body only after it was read back. Only a fault of the body itself leaves it out.
 
+use std::ops::Range;
+
 use futures::{StreamExt, TryStreamExt};
 use md5::{Digest, Md5};
 use onggi_admission::ticket;
@@ -27,6 +29,9 @@ use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
+/// Sees the pieces of a body on their way to its copy. The range is the place of the body in its version.
+pub(crate) type Tap<'a> = Box<dyn FnOnce(Range<u64>, ContentStream) -> ContentStream + Send + 'a>;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyResult {
     Copied,
@@ -43,7 +48,7 @@ pub enum CopyResult {
 impl ExternalService {
     /// Copies one body in, even if it was left out. After an error the body is as it was, or copied.
     pub async fn copy(&self, bucket: BucketSpace, id: &BodyId) -> Result<CopyResult> {
-        match Box::pin(self.copy_body(bucket, id, ReadPurpose::Copy)).await {
+        match Box::pin(self.copy_body(bucket, id, ReadPurpose::Copy, None)).await {
             Err(error) if error.kind() == ErrorKind::Full => Ok(CopyResult::StoreFull),
             result => result,
         }
@@ -63,7 +68,7 @@ impl ExternalService {
             return Err(Error::LeftOut(reason));
         }
         for listed in bodies {
-            match self.copy_body(bucket, &listed.id, ReadPurpose::Serve).await? {
+            match self.copy_body(bucket, &listed.id, ReadPurpose::Serve, None).await? {
                 CopyResult::LeftOut(reason) => return Err(Error::LeftOut(reason)),
                 CopyResult::SourceUnavailable(reason) => {
                     return Err(Error::Cluster(ExternalFault::Unavailable(reason).into()));
@@ -74,7 +79,23 @@ impl ExternalService {
         Ok(())
     }
 
-    async fn copy_body(&self, bucket: BucketSpace, id: &BodyId, purpose: ReadPurpose) -> Result<CopyResult> {
+    /// Marks a body as left out.
+    pub(crate) async fn leave_out(&self, bucket: BucketSpace, id: &BodyId, reason: &str) -> Result<()> {
+        let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
+        let Some((owner, FoundBody { version, content: Content::External { body }, .. })) = found else {
+            return Ok(());
+        };
+        let result = BodyResult::LeftOut { reason: reason.to_owned() };
+        self.settle(owner, SettleBody { body: *body, sealed_key: version.options.sealed_key, result }).await.map(drop)
+    }
+
+    pub(crate) async fn copy_body(
+        &self,
+        bucket: BucketSpace,
+        id: &BodyId,
+        purpose: ReadPurpose,
+        tap: Option<Tap<'_>>,
+    ) -> Result<CopyResult> {
         let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
         let Some((owner, FoundBody { version, etag, content: Content::External { body }, bytes, .. })) = found else {
             return Ok(CopyResult::Gone);
@@ -92,7 +113,10 @@ impl ExternalService {
             None => None,
         };
         let settle = |result| SettleBody { body: body.clone(), sealed_key: sealed_key.clone(), result };
-        let pieces = self.source().read(&body, 0..body.sealed_bytes.unwrap_or(bytes), purpose);
+        let mut pieces = self.source().read(&body, 0..body.sealed_bytes.unwrap_or(bytes), purpose);
+        if let Some(tap) = tap {
+            pieces = tap(body.offset..body.offset + bytes, pieces);
+        }
         let stored = match body.sealed_bytes {
             Some(_) => self.store_sealed(owner, pieces, bytes).await,
             None => self.store(owner, pieces, body.is_encrypted, own_key).await,
@@ -104,8 +128,9 @@ impl ExternalService {
                     ReadPurpose::Serve => None,
                 };
                 let content = on_tier.as_ref().map_or(content, |copy| copy.content.clone());
-                // With a key of the client or a named key, an ETag is never an MD5.
-                let is_compared = body.sealed_bytes.is_none() && sealed_key.is_none();
+                // With a key of the client or a named key, an ETag is never an MD5. That of a bucket's source is
+                // compared by `apply`.
+                let is_compared = body.sealed_bytes.is_none() && sealed_key.is_none() && body.remote.is_none();
                 let has_parts = body.id.part > 0;
                 let _held = if is_compared && has_parts { Some(self.replacing_part.lock().await) } else { None };
                 let computed = match (is_compared, has_parts) {
@@ -131,6 +156,7 @@ impl ExternalService {
                 }
             }
             Err(Error::LeftOut(reason)) => shortened(reason),
+            Err(error) if error.is_changed_at_source() => return Err(error),
             Err(Error::Cluster(error)) if ExternalFault::from_error(&error).is_some() => {
                 return Ok(CopyResult::SourceUnavailable(error.to_string()));
             }

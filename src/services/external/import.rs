@@ -117,7 +117,7 @@ impl ExternalService {
         Ok(results)
     }
 
-    async fn prepare(&self, bucket: BucketSpace, version: NewVersion) -> Result<ImportedVersion> {
+    pub(crate) async fn prepare(&self, bucket: BucketSpace, version: NewVersion) -> Result<ImportedVersion> {
         let NewVersion { key, origin, object } = version;
         if key.is_empty() {
             return Err(Error::KeyEmpty);

@@ -89,6 +89,7 @@ fn look_up(
             continue;
         }
         let result = match bucket_view::version(view, owner, bucket, key, VersionSelector::Latest)? {
+            None if bucket.source.is_some() => continue,
             None => ObjectDeleted { version: None, is_null: false, delete_marker: false },
             Some((marker, _)) if marker.kind == VersionKind::DeleteMarker => {
                 // Clients cannot address a marker with an alias by its internal id.

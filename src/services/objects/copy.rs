@@ -1,24 +1,29 @@
 //! Copies objects. This module decides when a copy shares the bytes of its source, and how the copy is encrypted.
 
 use futures::StreamExt;
+use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::acl::Acl;
+use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::lifecycle::LifecycleRecord;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
-use onggi_cluster::metadata::object::command::{CopyObject, WriteCondition};
+use onggi_cluster::metadata::object::command::{CopyObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{
     Checksum, ChecksumAlgorithm, ChecksumType, CustomerKeyRecord, ObjectHeaders, Pairs, StorageClass, VersionOptions,
 };
+use onggi_cluster::metadata::outcome::{ObjectWritten, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 
 use super::{ObjectService, PutOptions, Written, check_lock};
 use crate::buckets::lifecycle;
 use crate::error::{Error, Result};
+use crate::external::BucketSpace;
 use crate::metadata_access::InBucket;
 use crate::objects::body::ChecksumClaim;
 use crate::objects::bucket_view;
 use crate::objects::encryption::{Encryption, TargetBucket};
+use crate::sources::SourcedBucket;
 use crate::{FoundObject, ObjectKey, ObjectTarget, Principal, fresh};
 
 /// Options that are `None` keep the value of the source.
@@ -114,6 +119,33 @@ impl ObjectService {
         let written = self.write_sharing(principal, (owner, &bucket), change).await?;
         self.live_events.record_write(EventKind::Copy, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
+    }
+
+    /// Commits a copy or a rename. If the source has external bodies, they are copied in first.
+    pub(super) async fn write_sharing(
+        &self,
+        principal: &Principal,
+        target_bucket: (OwnerKey, &BucketRecord),
+        change: OwnerChange,
+    ) -> Result<ObjectWritten> {
+        match self.write(principal, target_bucket, change.clone()).await {
+            Err(Error::Refused(Refusal::ExternalBody)) => {}
+            result => return result,
+        }
+        let (bucket, key, selector) = match &change {
+            OwnerChange::CopyObject { copy, .. } => {
+                (copy.source_bucket, &copy.source_key, VersionSelector::Id(copy.source_version))
+            }
+            OwnerChange::RenameObject { bucket, source, .. } => (*bucket, source, VersionSelector::Latest),
+            _ => return Err(Error::Refused(Refusal::ExternalBody)),
+        };
+        let source = BucketSpace::new(target_bucket.0, target_bucket.1.id).sibling(bucket);
+        let range = self.metadata.read_name(source.into(), key, |_, _, _| Ok(())).await?;
+        if let Some(bucket) = range.and_then(|range| SourcedBucket::new(range.owner, &range.bucket)) {
+            Box::pin(self.sources.await_fetch(&bucket, key)).await?;
+        }
+        Box::pin(self.external.copy_version(source, key, selector)).await?;
+        self.write(principal, target_bucket, change).await
     }
 
     /// Returns the encryption of a copy, and whether the source's bytes can be shared under it. `keeps_key` says

@@ -30,6 +30,7 @@ use crate::name::ObjectKey;
 use crate::objects::body::{Body, BodyClaims, BodyPiece};
 use crate::objects::encryption::{CustomerKey, CustomerKeyFault, Encryption};
 use crate::objects::sealed;
+use crate::sources::Flight;
 
 /// The most attempts to resolve an object that is replaced, or moved to another key range, between being found and
 /// being opened or copied (`Error::Vanished`). After that, the caller is asked to try again. Each failed attempt means
@@ -190,11 +191,17 @@ pub(crate) struct ContentReader {
     data: DataClient,
     /// Whether it reads the ciphertext of sealed bodies. Ranges and manifests then count stored bytes.
     reads_ciphertext: bool,
+    /// The fetch from which bodies at the source of a bucket are read.
+    flight: Option<Flight>,
 }
 
 impl ContentReader {
     pub fn new(metadata: MetadataAccess, data: DataClient) -> Self {
-        Self { metadata, data, reads_ciphertext: false }
+        Self { metadata, data, reads_ciphertext: false, flight: None }
+    }
+
+    pub fn sharing(&self, flight: Flight) -> Self {
+        Self { flight: Some(flight), ..self.clone() }
     }
 
     pub fn for_ciphertext(&self) -> Self {
@@ -293,6 +300,9 @@ impl ContentReader {
 
     fn open(&self, key: Option<&DataKey>, segment: &Segment) -> ContentStream {
         let Segment { content, bytes, range } = segment;
+        if let (Some(flight), Some(body)) = (&self.flight, content.external()) {
+            return flight.read(self.data.clone(), body.clone(), range.clone());
+        }
         match key {
             _ if self.reads_ciphertext => self.data.read_sealed(content, range.clone()),
             Some(key) => self.data.read_with(Some(key), content, *bytes, range.clone()),

@@ -1,11 +1,15 @@
 //! The listing service returns pages of keys, versions and uploads. It checks who may list. The cluster's queries
 //! decide the order, the common prefixes, and where a page ends, and its client joins the pages of key ranges.
 
+use std::sync::{Arc, OnceLock};
+
 use onggi_cluster::client::ranges::BucketRef;
 use onggi_cluster::id::{OwnerKey, VersionId};
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::object::command::VersionSelector;
-use onggi_cluster::metadata::object::query::{ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter};
+use onggi_cluster::metadata::object::query::{
+    After, ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter,
+};
 use onggi_cluster::metadata::upload::query::{ListUploads, UploadPage};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{bucket, upload};
@@ -15,20 +19,51 @@ use crate::access::principal::Principal;
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
+use crate::sources::{SourceQuery, SourceService, SourcedBucket};
 
 #[derive(Clone)]
 pub struct ListingService {
     metadata: MetadataAccess,
+    sources: SourceService,
+}
+
+/// Receives the bucket of a listing, if it has a source.
+type SeenSource = Arc<OnceLock<SourcedBucket>>;
+
+fn note_source(seen: &SeenSource, owner: OwnerKey, bucket: &BucketRecord) {
+    if let Some(bucket) = SourcedBucket::new(owner, bucket) {
+        seen.get_or_init(|| bucket);
+    }
 }
 
 impl ListingService {
-    pub(crate) fn new(metadata: MetadataAccess) -> Self {
-        Self { metadata }
+    pub(crate) fn new(metadata: MetadataAccess, sources: SourceService) -> Self {
+        Self { metadata, sources }
     }
 
     /// Lists the latest versions that are objects.
     pub async fn objects(&self, principal: &Principal, bucket: &BucketName, list: ListObjects) -> Result<ObjectPage> {
-        self.metadata.list_bucket(principal, bucket, list, bucket_view::list_objects).await
+        let seen = SeenSource::default();
+        let noted = seen.clone();
+        let query = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, list: &ListObjects| {
+            note_source(&noted, owner, bucket);
+            bucket_view::list_objects(view, owner, bucket, list)
+        };
+        let own = self.metadata.list_bucket(principal, bucket, list.clone(), query).await?;
+        let Some(sourced) = seen.get().filter(|_| list.limit > 0) else { return Ok(own) };
+        let asked = SourceQuery {
+            prefix: &list.prefix,
+            delimiter: list.delimiter.as_deref(),
+            after: list.after.clone(),
+            limit: list.limit,
+            selector: VersionSelector::Latest,
+            own_prefixes: &own.common_prefixes,
+            own_end: own.next.as_deref(),
+        };
+        let at_source = Box::pin(self.sources.read_page(sourced, asked)).await?;
+        let limit = list.limit;
+        let own = Box::pin(self.metadata.list_bucket(principal, bucket, list, bucket_view::list_objects)).await?;
+        Ok(at_source.merge_objects(own, limit))
     }
 
     /// Lists all versions and delete markers, newest first within a key. `after` is a key, or a key and one of its
@@ -44,7 +79,12 @@ impl ListingService {
             let version = if let VersionSelector::Id(id) = selector { Some(*id) } else { None };
             VersionsAfter { key: key.clone(), version }
         });
+        let unfinished = after.as_ref().filter(|(_, selector)| *selector != VersionSelector::Latest);
+        let unfinished = unfinished.map(|(key, _)| key.clone());
+        let seen = SeenSource::default();
+        let noted = seen.clone();
         let query = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, list: &ListVersions| {
+            note_source(&noted, owner, bucket);
             let mut list = list.clone();
             // Only the range that holds the key knows the position of its null version or of an alias.
             if let (Some(start), Some((key, selector))) = (&mut list.after, &after)
@@ -55,7 +95,26 @@ impl ListingService {
             }
             bucket_view::list_versions(view, owner, bucket, &list)
         };
-        self.metadata.list_bucket(principal, bucket, ListVersions { after: start, ..list }, query).await
+        let list = ListVersions { after: start, ..list };
+        let own = self.metadata.list_bucket(principal, bucket, list.clone(), query.clone()).await?;
+        let Some(sourced) = seen.get().filter(|_| list.limit > 0) else { return Ok(own) };
+        // The source's listing begins after this key, but its object is the last version of the key.
+        if let Some(key) = unfinished {
+            Box::pin(self.sources.resolve(sourced, &key, VersionSelector::Null)).await?;
+        }
+        let asked = SourceQuery {
+            prefix: &list.prefix,
+            delimiter: list.delimiter.as_deref(),
+            after: list.after.as_ref().map(|after| After::Marker(after.key.clone())),
+            limit: list.limit,
+            selector: VersionSelector::Null,
+            own_prefixes: &own.common_prefixes,
+            own_end: own.next.as_ref().map(|next| next.key.as_str()),
+        };
+        let at_source = Box::pin(self.sources.read_page(sourced, asked)).await?;
+        let limit = list.limit;
+        let own = Box::pin(self.metadata.list_bucket(principal, bucket, list, query)).await?;
+        Ok(at_source.merge_versions(own, limit))
     }
 
     /// Returns whether exactly this key has a version. It authorizes nobody, because the answer decides

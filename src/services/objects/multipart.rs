@@ -36,6 +36,7 @@ use crate::name::ObjectTarget;
 use crate::objects::body;
 use crate::objects::found::FoundObject;
 use crate::objects::{ObjectService, Written};
+use crate::sources::SourcedBucket;
 
 #[derive(Clone)]
 pub struct MultipartService {
@@ -267,6 +268,11 @@ impl MultipartService {
             .await?;
         let InBucket { owner, bucket, found: (rules, upload) } = in_bucket;
         self.metadata.require_level(options.condition.needed_level()).await?;
+        if options.condition != WriteCondition::None
+            && let Some(bucket) = SourcedBucket::new(owner, &bucket)
+        {
+            self.objects.resolve_latest(&bucket, target.key.as_str()).await?;
+        }
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), &upload.options.customer_key)?;
         }

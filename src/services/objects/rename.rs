@@ -12,6 +12,7 @@ use onggi_cluster::metadata::view::MetadataView;
 
 use super::ObjectService;
 use crate::error::Result;
+use crate::sources::SourcedBucket;
 use crate::{ObjectKey, ObjectTarget, Principal, fresh};
 
 #[derive(Clone, Debug)]
@@ -35,11 +36,18 @@ impl ObjectService {
         // rename.
         let token = if self.metadata.level() >= OwnerChange::RENAME_TOKEN_LEVEL { options.token } else { None };
         let source_key = options.source.as_str().to_owned();
-        let read = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
+        let query = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
             key_to_be_locked(view, owner, bucket, &source_key)
         };
-        let in_bucket =
-            self.metadata.read_range(principal, &target.bucket, Some(options.source.as_str()), read).await?;
+        let key = Some(options.source.as_str());
+        let mut in_bucket = self.metadata.read_range(principal, &target.bucket, key, query.clone()).await?;
+        if let Some(bucket) = SourcedBucket::new(in_bucket.owner, &in_bucket.bucket) {
+            self.resolve_latest(&bucket, options.source.as_str()).await?;
+            if options.target_condition != WriteCondition::None {
+                self.resolve_latest(&bucket, target.key.as_str()).await?;
+            }
+            in_bucket = Box::pin(self.metadata.read_range(principal, &target.bucket, key, query)).await?;
+        }
         if let Some(sealed_key) = &in_bucket.found {
             self.encryption.keys.claim(sealed_key).await?;
         }

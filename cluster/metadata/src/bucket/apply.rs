@@ -123,6 +123,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     if !object::rename::forget_all(&mut bucket)?
         || !replication::apply::forget_bucket(&mut bucket)?
         || !forget_completed_uploads(&mut bucket)?
+        || !bucket.forget_source_marks()?
         || !notification::apply::move_events_to_first_key(bucket.draft, space)?
     {
         return Ok(Outcome::Purged { more: true });

@@ -92,7 +92,7 @@ pub(super) fn measure(draft: &Draft<'_>, owner: OwnerKey, content: &Content, byt
             }
             return Ok(size);
         }
-        Content::External { body } if body.left_out.is_none() => return Err(Refusal::RangeBusy.into()),
+        Content::External { body } if body.waits_for_takeover() => return Err(Refusal::RangeBusy.into()),
         Content::Inline { .. } => bytes as usize,
         Content::Empty | Content::Blob { .. } | Content::External { .. } => 0,
     };
@@ -171,7 +171,7 @@ fn load_piece(draft: &mut Draft<'_>, owner: OwnerKey, content: Content, bytes: u
         }
         Content::Blob { blob, .. } => lender = references::lend(draft, owner, *blob)?,
         // The takeover ends when no key has a waiting body, and would overlook one in a message.
-        Content::External { body } if body.left_out.is_none() => return Err(Refusal::RangeBusy.into()),
+        Content::External { body } if body.waits_for_takeover() => return Err(Refusal::RangeBusy.into()),
         Content::External { .. } => references::release(draft, owner, &content, bytes)?,
         Content::Parts { .. } => return Err(Error::new(ErrorKind::Corrupt, "a part consists of parts").into()),
     }

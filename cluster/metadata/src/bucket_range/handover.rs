@@ -295,6 +295,7 @@ fn name_in(key: Key) -> Result<String> {
             | BucketKey::Version { key, .. }
             | BucketKey::NullVersion { key }
             | BucketKey::LatestMarker { key }
+            | BucketKey::SourceMark { key }
             | BucketKey::Alias { key, .. }
             | BucketKey::Upload { key, .. }
             | BucketKey::NameIndex { key, .. },

@@ -55,6 +55,7 @@ impl IndexedRange {
             | BucketKey::Version { .. }
             | BucketKey::NullVersion { .. }
             | BucketKey::LatestMarker { .. }
+            | BucketKey::SourceMark { .. }
             | BucketKey::Alias { .. }
             | BucketKey::Upload { .. }
             | BucketKey::NameIndex { .. } => None,

@@ -47,6 +47,8 @@ impl OwnerChange {
             // A source that has moved is refused with `CopySourceGone`.
             Self::CopyObject { copy, .. } => Scope::Name { bucket: copy.bucket, name: &copy.key },
             Self::CompleteUpload(complete) => Scope::Name { bucket: complete.bucket, name: &complete.key },
+            Self::AdoptVersion(adopt) => Scope::Name { bucket: adopt.bucket, name: &adopt.version.key },
+            Self::ForgetVersion(forget) => Scope::Name { bucket: forget.bucket, name: &forget.key },
             Self::PutReplica(put) => Scope::Name { bucket: put.bucket, name: &put.replica.key },
             Self::SetReplicaTags(set) => Scope::Name { bucket: set.bucket, name: &set.key },
             Self::RestoreObject(restore) => Scope::Name { bucket: restore.bucket, name: &restore.key },
@@ -73,6 +75,7 @@ impl OwnerChange {
             Self::MirrorBucket { mirror, .. } => Scope::Settings { bucket: mirror.bucket },
             // These work on rows that were found in the range, and do nothing about rows that have left it since.
             Self::SettleBody(_)
+            | Self::ClearSourceMarks { .. }
             | Self::SettleOutbox(_)
             | Self::SettleMirror(_)
             | Self::RefillOutbox { refill: RefillOutbox::Step { .. } | RefillOutbox::Replay { .. }, .. }
@@ -104,6 +107,8 @@ impl OwnerChange {
             Self::PutObject { put, .. } => &mut put.bucket,
             Self::CopyObject { copy, .. } => &mut copy.bucket,
             Self::CompleteUpload(complete) => &mut complete.bucket,
+            Self::AdoptVersion(adopt) => &mut adopt.bucket,
+            Self::ForgetVersion(forget) => &mut forget.bucket,
             Self::PutReplica(put) => &mut put.bucket,
             Self::SetReplicaTags(set) => &mut set.bucket,
             Self::SetReplication(set) => &mut set.bucket,

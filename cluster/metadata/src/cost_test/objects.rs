@@ -25,6 +25,7 @@ use crate::replication::{
     self, DestinationId, PutReplica, RefillOutbox, Replica, ReplicaContent, ReplicaTags, ReplicationRule, RuleFilter,
     SetReplicaTags, SetReplication, SettleOutbox, Settled, Settlement,
 };
+use crate::source::{ForgetVersion, source_test};
 use crate::testing::put_object;
 use crate::transition::{MoveStep, RestoreObject};
 use crate::upload::{CompleteUpload, ManifestRecord, NewPart, PartRecord, PartReference};
@@ -207,6 +208,13 @@ fn writes(bed: &mut Bed) {
     let listed = external::query::page(&bed.disk, BucketSpace::new(owner(), bucket), None, 1).unwrap().remove(0);
     let settle = external::tests::settlement(&bed.disk, &listed.id, BodyResult::LeftOut { reason: any() });
     bed.flat(settle);
+    bed.commit(source_test::set_source(bucket, None, Some(source_test::SOURCE)));
+    bed.flat(source_test::adoption(bucket, "at the source", 1, None));
+    let source = Some(source_test::SOURCE);
+    let forget = ForgetVersion { bucket, source, key: "at the source".to_owned(), version: VersionId::new(1 << 16, 1) };
+    bed.flat(OwnerChange::ForgetVersion(forget));
+    bed.flat(source_test::set_source(bucket, source, None));
+    bed.flat(OwnerChange::ClearSourceMarks { bucket, from: String::new() });
     let source = key();
     let target = "new".to_owned();
     let source_condition = always();

@@ -162,6 +162,7 @@ fn measure_cluster(bed: &mut Bed) {
         object::saving::saved_bytes(view, &[owner()]);
         backup::restore(view);
         backup::restored_blob(view, any());
+        crate::source::query::source_job(view, ANN, MAIN);
         backup::translate(view, owner(), &mut [], Level::NEWEST);
     }
     measure! { bed, view, LINEAR:
@@ -170,6 +171,7 @@ fn measure_cluster(bed: &mut Bed) {
         volume::volumes(view);
         bucket::query::dropped_buckets(view);
         lifecycle::query::lifecycle_marks(view);
+        crate::source::query::source_jobs(view);
         replication::query::replicated_buckets(view);
         backup::derived_rows(view, UserId::ROOT, owner(), Level::NEWEST);
         spread::buckets(view, UserId::ROOT, "", None);
@@ -211,6 +213,7 @@ fn measure_buckets(bed: &mut Bed) {
     let search = transition::query::WorkSearch { keys, from: Vec::new(), limit: PAGE, epoch: 1, now_ms };
     let locked = bucket::query::bucket_by_id(&bed.disk, owner, LOCKED).unwrap().unwrap();
     let (_, row) = replication::query::outbox(&bed.disk, main, DESTINATION, None, 1).unwrap().remove(0);
+    let with_source = bucket::BucketRecord { source: Some(any()), ..bucket::BucketRecord::new(MAIN, String::new(), 0) };
     measure! { bed, view, FLAT:
         bucket::query::bucket_name(view, "u001");
         bucket::query::key_of_name(view, UserId::ROOT, "u001");
@@ -258,8 +261,12 @@ fn measure_buckets(bed: &mut Bed) {
         object::external::query::page(view, main, None, PAGE);
         object::external::query::of_version(view, main, &key, any(), PAGE);
         object::external::query::has_bodies(view, main, &key);
+        object::external::query::has_bodies_at_source(view, main, &key);
         object::external::query::locators(view, main, &key, PAGE);
         object::external::query::totals(view, owner);
+        crate::source::query::needs_source(view, owner, &with_source, &key, VersionSelector::Latest);
+        crate::source::query::may_hide_objects(view, main, &key);
+        crate::source::query::first_marked_key(view, main, &key);
     }
     measure! { bed, view, LINEAR:
         bucket::query::drop_refusal(view, owner, &locked, now_ms, Level::NEWEST);

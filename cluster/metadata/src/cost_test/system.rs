@@ -213,6 +213,11 @@ fn buckets(bed: &mut Bed) {
     for change in [create, OwnerChange::DeleteBucket { bucket: spread }, OwnerChange::ForgetUsage] {
         bed.measure(FLAT, Change::Owner { owner: user.key_of(spread), change });
     }
+    let add = crate::remote::RemoteChange::AddRemote { name: "source".to_owned(), settings: any(), is_read_only: true };
+    bed.commit(SystemChange::ChangeRemote(add));
+    let remote = crate::remote::remote_by_name(&bed.disk, "source").unwrap().unwrap().id;
+    let job = Some(crate::source::SourceJob { remote, ..any() });
+    bed.flat(SystemChange::SetSourceJob(Box::new(crate::source::SetSourceJob { expected: None, job })));
     bed.flat(SystemChange::MarkReplicated { user, bucket });
     bed.flat(SystemChange::AssignMirror { remote: crate::remote::RemoteId(1), mirror: None });
     bed.flat(SystemChange::UnmarkReplicated { user, bucket });

@@ -92,6 +92,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             of_bucket(BucketKey::QueuedMove { due: 1, key: key.clone(), version }),
         ),
         (bucket().class_survey(), of_bucket(BucketKey::ClassSurvey)),
+        (bucket().source_mark(&key), of_bucket(BucketKey::SourceMark { key: key.clone() })),
         (bucket().name_lock(&key), of_bucket(BucketKey::NameLock { key: key.clone() })),
         (bucket().name_index(&key, &[2, 0]), of_bucket(BucketKey::NameIndex { key: key.clone(), row: vec![2, 0] })),
         (bucket().replication(), of_replication(ReplicationKey::Rules)),
@@ -175,6 +176,10 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (
             SystemSpace.replicated_bucket(UserId(2), BucketId(9)),
             Key::System(SystemKey::ReplicatedBucket { user: UserId(2), bucket: BucketId(9) }),
+        ),
+        (
+            SystemSpace.source_job(UserId(2), BucketId(9)),
+            Key::System(SystemKey::SourceJob { user: UserId(2), bucket: BucketId(9) }),
         ),
         (
             SystemSpace.lifecycle_bucket(UserId(2), BucketId(9)),

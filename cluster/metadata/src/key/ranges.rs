@@ -61,12 +61,13 @@ impl BucketSpace {
     }
 
     /// Returns the rows of these object names, in each table that is stored by name and moves with its names.
-    pub fn named_rows(self, names: &NameRange) -> [KeyRange; 7] {
+    pub fn named_rows(self, names: &NameRange) -> [KeyRange; 8] {
         [
             between(names, |name| self.object(name)),
             between(names, |name| self.versions(name).from),
             between(names, |name| self.null_version(name)),
             between(names, |name| self.latest_marker(name)),
+            between(names, |name| self.source_mark(name)),
             between(names, |name| without_end(self.aliases_of(name)).from),
             between(names, |name| self.uploads(name).from),
             between(names, |name| without_end(self.name_index_of(name)).from),

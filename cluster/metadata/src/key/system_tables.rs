@@ -180,6 +180,9 @@ keys! {
         /// `RemoteRecord`. It is restored even without the master key, so that what refers to it only needs a new key.
         0xA0 remote = Remote(RemoteId), remotes();
             backup: Copied, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: Sealed;
+        /// `SourceJob`. The job deletes it when its bucket is gone.
+        0xAA source_job = SourceJob { user: UserId, bucket: BucketId }, source_jobs();
+            backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
         /// `RemoteUseRecord`
         0xA1 remote_use = RemoteUse { remote: RemoteId, label: String }, remote_uses(remote: RemoteId);
             backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;

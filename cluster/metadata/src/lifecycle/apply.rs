@@ -68,12 +68,21 @@ fn expire_version(
     let Some((record, position)) = found else {
         return Ok(Err(Refusal::NoSuchVersion));
     };
+    // The last version of a key may hide an object of the bucket's source, which would reappear.
+    let is_last = position == (VersionPosition::Latest { is_alone: true }) && bucket.has_object_at_source(key)?;
+    if is_last && record.kind == VersionKind::DeleteMarker {
+        return Ok(Err(Refusal::PreconditionFailed));
+    }
     let now_ms = bucket.draft.earliest_ms;
     if bucket.record.object_lock.is_none()
         && query::has_key_expired(bucket.draft.view(), bucket.space, lifecycle, key, now_ms)?
     {
         if position == (VersionPosition::Latest { is_alone: false }) || !is_removable(&record, now_ms) {
             return Ok(Err(Refusal::PreconditionFailed));
+        }
+        if is_last {
+            // All versions of the key expire, and that of the source is the oldest.
+            bucket.mark_deleted_at_source(key);
         }
         return bucket.remove_version(key, record.selector(), false);
     }

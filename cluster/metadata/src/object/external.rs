@@ -16,6 +16,7 @@ use crate::object::command::NewContent;
 use crate::object::import::Origin;
 use crate::object::lock::ObjectLock;
 use crate::object::{Checksum, ETag, ObjectHeaders, Pairs, StorageClass};
+use crate::remote::RemoteId;
 
 /// The version or the part that has an external body.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
@@ -48,6 +49,18 @@ pub struct ExternalBody {
     pub is_etag_md5: bool,
     /// Why the body cannot be read, if it is left out.
     pub left_out: Option<String>,
+    /// Set if the body is at the source of its bucket (docs/internals/source.md). The locator is then its ETag there.
+    pub remote: Option<RemoteId>,
+}
+
+impl ExternalBody {
+    pub(crate) fn row(&self, bytes: u64) -> ExternalBodyRecord {
+        ExternalBodyRecord { bytes, left_out: self.left_out.clone(), is_at_source: self.remote.is_some() }
+    }
+
+    pub(crate) fn waits_for_takeover(&self) -> bool {
+        self.left_out.is_none() && self.remote.is_none()
+    }
 }
 
 /// A row of the table `external_body`.
@@ -56,9 +69,11 @@ pub struct ExternalBody {
 pub struct ExternalBodyRecord {
     pub bytes: u64,
     pub left_out: Option<String>,
+    pub is_at_source: bool,
 }
 
-/// The sum of the external bodies under an owner key. A body either waits or is left out.
+/// The sum of the external bodies under an owner key. A body either waits or is left out. Those at the source of a
+/// bucket are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("external totals")]
 pub struct ExternalTotals {
@@ -88,6 +103,7 @@ impl ExternalTotals {
 impl From<&ExternalBodyRecord> for ExternalTotals {
     fn from(row: &ExternalBodyRecord) -> Self {
         match row.left_out {
+            _ if row.is_at_source => Self::default(),
             None => Self { waiting: 1, waiting_bytes: row.bytes, left_out: 0 },
             Some(_) => Self { waiting: 0, waiting_bytes: 0, left_out: 1 },
         }

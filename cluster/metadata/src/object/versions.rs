@@ -82,9 +82,11 @@ impl BucketDraft<'_, '_> {
     pub(crate) fn delete_latest(&mut self, key: &str, random: u64) -> Result<ObjectDeleted> {
         let is_null = self.record.versioning != Versioning::Enabled || self.record.excludes(key);
         let objects_before = self.change.objects;
+        let may_be_at_source = self.has_object_at_source(key)?;
         self.demote_latest(key, is_null)?;
         if self.record.versioning == Versioning::Never {
-            if self.change.objects < objects_before {
+            self.mark_deleted_at_source(key);
+            if self.change.objects < objects_before || may_be_at_source {
                 self.enqueue_for_mirrors(key)?;
                 self.queue_delete_event(false, key, None)?;
             } else {
@@ -159,12 +161,18 @@ impl BucketDraft<'_, '_> {
         let bucket = self.space.bucket;
         let found = query::version(self.draft.view(), owner, bucket, key, selector)?;
         let Some((record, was_latest)) = found.filter(|(record, _)| record.is_addressable_by(selector)) else {
+            if selector == VersionSelector::Null {
+                self.mark_deleted_at_source(key);
+            }
             return Ok(Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false }));
         };
         if let Err(refusal) = lock::check_removal(&record.lock, bypass_governance, self.draft.earliest_ms) {
             return Ok(Err(refusal));
         }
         self.unlink(key, &record)?;
+        if record.is_null {
+            self.mark_deleted_at_source(key);
+        }
         self.remember_removed(key, &record)?;
         if was_latest {
             self.promote(key, record.version)?;
@@ -176,6 +184,17 @@ impl BucketDraft<'_, '_> {
             is_null: record.is_null,
             delete_marker: record.kind == VersionKind::DeleteMarker,
         }))
+    }
+
+    /// Removes a version as if it had never been here: without an event, and whatever its lock is.
+    pub(crate) fn withdraw(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
+        let was_latest = self.object(key)?.is_some_and(|object| object.version == record.version);
+        self.unlink(key, record)?;
+        if was_latest {
+            self.promote(key, record.version)?;
+            self.enqueue_for_mirrors(key)?;
+        }
+        Ok(())
     }
 
     /// Deletes the rows of a version, and releases its bytes.

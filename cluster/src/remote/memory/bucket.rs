@@ -118,6 +118,7 @@ impl Bucket {
             tag_count: Some(options.tags.len() as u32),
             storage_class: options.storage_class.clone(),
             is_encrypted: false,
+            lock: crate::metadata::object::lock::ObjectLock::NONE,
         };
         let part_bytes = parts.iter().map(|part| part.len() as u64).collect();
         let object = MemoryObject { body, head, tags: options.tags.clone(), part_bytes };

@@ -16,6 +16,7 @@ use onggi_s3::error::S3Error;
 use onggi_s3::object::tagging::check_bucket_tags;
 use onggi_s3::object_lock;
 use onggi_services::access::policy::Policy;
+use onggi_services::sources::NewSource;
 use onggi_services::{BucketName, Principal};
 use onggi_types::format::Level;
 use serde_json::{Value as Json, json};
@@ -46,6 +47,8 @@ pub struct Bucket {
     storage_class: Option<StorageClass>,
     tags: Pairs,
     notifications: Option<Vec<NotificationRule>>,
+    /// The name of a remote.
+    source: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,7 +63,7 @@ impl Bucket {
     pub fn parse(entry: &Entry) -> Result<Self> {
         entry.check_keys(
             "owner versioning object_lock quota public_read policy cors expire_days expire_old_versions_days lifecycle \
-             encryption etag storage_class tags notifications",
+             encryption etag storage_class tags notifications source",
         )?;
         let bucket = Self {
             location: entry.location(),
@@ -78,6 +81,7 @@ impl Bucket {
             storage_class: entry.read("storage_class", parse_class)?,
             tags: entry.read("tags", parse_tags)?.unwrap_or_default(),
             notifications: entry.read("notifications", parse_notifications)?,
+            source: entry.read("source", Value::trimmed_text)?,
         };
         bucket.check().map_err(|error| entry.locate_error(error))?;
         Ok(bucket)
@@ -162,10 +166,27 @@ impl Bucket {
                 buckets.set_bucket_setting(&owner, name, setting).await.context(setting_name)?;
             }
         }
-        self.apply_rules(run, &owner).await
+        self.apply_rules(run, &owner).await?;
+        Box::pin(self.apply_source(run, &record)).await.context("`source`")
     }
 
-    /// Checks that the encryption key and the webhooks that the bucket names exist. `owner` is `None` if the owner does
+    /// Sets the source only once, because setting it again after its end would bring back deleted objects.
+    async fn apply_source(&self, run: &mut Run<'_>, record: &BucketRecord) -> Result<()> {
+        let Some(remote) = &self.source else { return Ok(()) };
+        let name = &self.name;
+        let api = run.api;
+        let sources = &api.services.sources;
+        if record.has_had_source {
+            let current = sources.status(name).await?;
+            ensure!(current.is_none_or(|current| current.remote == *remote), "the bucket has another source");
+        } else if run.record_change(format!("make remote {remote} the source of bucket {name}")) {
+            let new = NewSource { remote: remote.clone(), is_paused: false, is_first_only: true };
+            sources.set(&run.credential_check(), name, new).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the encryption key, the source and the webhooks that the bucket names exist. `owner` is `None` if the owner does
     /// not exist yet.
     async fn check_named(&self, run: &Run<'_>, owner: Option<&Principal>) -> Result<()> {
         let services = &run.api.services;
@@ -174,6 +195,12 @@ impl Bucket {
                 Some(owner) => services.encryption.require_key(owner.user, key).await.context("`encryption`")?,
                 None => services.encryption.key(key).await.map(drop).context("`encryption`")?,
             }
+        }
+        if let Some(source) = &self.source
+            && !run.document.remotes.iter().any(|remote| remote.name == *source)
+            && existing(services.buckets.owner(&self.name).await)?.is_none()
+        {
+            services.remotes.by_name(source).await.context("`source`")?;
         }
         for rule in self.notifications.as_deref().unwrap_or_default() {
             let target = rule.target().unwrap_or_default();

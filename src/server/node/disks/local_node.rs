@@ -184,6 +184,8 @@ impl StartingNode {
             }
             jobs.spawn("account mirror", mirror, MirrorSender::run);
             jobs.spawn("dialect", services.cluster.clone(), |cluster, stop| cluster.follow_dialect(stop));
+            jobs.spawn("source fetches", services.sources.clone(), |sources, stop| sources.run_fetches(stop));
+            jobs.spawn("source jobs", services.sources.clone(), |sources, stop| sources.run_jobs(stop));
             jobs.spawn("folder transfers", services.transfers.clone(), |transfers, stop| transfers.run(stop));
             jobs.spawn("team departures", services.teams.clone(), |teams, stop| teams.finish_departures(stop));
             jobs.spawn("drive replication", drive_sync, DriveSyncJob::run);
@@ -211,6 +213,7 @@ impl LocalNode {
         let master_key = parts.master_key()?;
         let mut service_options = options::services(&parts.config, parts.system.live_events())?;
         service_options.dialect = parts.system.dialect();
+        service_options.source_calls = parts.system.source_calls();
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();

@@ -173,6 +173,7 @@ pub fn services(config: &Config, live_events: Arc<LiveEvents>) -> anyhow::Result
         single_sign_on: SingleSignOnOptions::new(&config.oidc).context("set up `[oidc]`")?,
         live_events,
         dialect: Arc::default(),
+        source_calls: Arc::default(),
         lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),
         ignores_public_acls: !config.s3.public_acls,
         etag_mode: config.s3.etag,

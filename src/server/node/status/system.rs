@@ -20,6 +20,7 @@ use onggi_gateway::tls::Certificates;
 use onggi_observability::recent::Recent;
 use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::dialect::DialectState;
+use onggi_services::sources::SourceCalls;
 use onggi_types::error::DiskFault;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -63,6 +64,7 @@ pub struct HostSystem {
     recent: Arc<Recent>,
     live_events: Arc<LiveEvents>,
     dialect: Arc<DialectState>,
+    source_calls: Arc<SourceCalls>,
     damage: Arc<DamageLog>,
     extension: Option<Arc<dyn Extension>>,
 }
@@ -94,6 +96,7 @@ impl HostSystem {
             recent,
             live_events: Arc::default(),
             dialect: Arc::default(),
+            source_calls: Arc::default(),
             damage,
             extension,
         }
@@ -105,6 +108,10 @@ impl HostSystem {
 
     pub fn roster(&self) -> &Roster {
         &self.roster
+    }
+
+    pub fn source_calls(&self) -> Arc<SourceCalls> {
+        self.source_calls.clone()
     }
 
     pub fn dialect(&self) -> Arc<DialectState> {

@@ -374,7 +374,7 @@ impl KeyScan<'_> {
             }
             Content::Parts { upload, .. } => *self.sums.manifests.entry(upload).or_default() += 1,
             Content::External { body } => {
-                let row = ExternalBodyRecord { bytes, left_out: body.left_out.clone() };
+                let row = body.row(bytes);
                 self.sums.external_rows.insert(body.id.row_key(self.key), row);
             }
         }

@@ -14,13 +14,14 @@ use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::key::{BucketSpace, OwnerSpace};
 use crate::object::external::query::{self, FoundBody};
 use crate::object::external::{
-    BodyId, BodyResult, ExternalBody, ExternalBodyRecord, ExternalContent, ExternalTotals, ImportedVersion, SettleBody,
+    BodyId, BodyResult, ExternalBody, ExternalContent, ExternalTotals, ImportedVersion, SettleBody,
 };
 use crate::object::import::{Origin, OriginId};
 use crate::object::lock::ObjectLock;
 use crate::object::versions::NewVersionAttributes;
 use crate::object::{Content, CustomerKeyRecord, ETag, ObjectRecord, VersionKind, VersionOptions, references};
 use crate::outcome::{Outcome, Refusal};
+use crate::remote::RemoteId;
 use crate::replication::apply::put_replica::CLOCK_AHEAD_MS_MAX;
 use crate::upload::apply::PARTS_MAX;
 use crate::upload::complete::{OBJECT_BYTES_MAX, etag_of_parts};
@@ -40,7 +41,7 @@ pub(crate) fn import_versions(
             break;
         }
         results.push(match bucket.check_name(&version.key)?.and_then(|()| check(&bucket, version)) {
-            Ok(()) => import_version(&mut bucket, version)?,
+            Ok(()) => import_version(&mut bucket, version, None)?,
             Err(refusal) => Err(refusal),
         });
     }
@@ -50,7 +51,7 @@ pub(crate) fn import_versions(
     Ok(Outcome::VersionsImported(results))
 }
 
-fn check(bucket: &BucketDraft<'_, '_>, version: &ImportedVersion) -> Result<(), Refusal> {
+pub(crate) fn check(bucket: &BucketDraft<'_, '_>, version: &ImportedVersion) -> Result<(), Refusal> {
     if version.origin.version.clock() >> 16 > bucket.draft.time_ms.saturating_add(CLOCK_AHEAD_MS_MAX) {
         return Err(Refusal::ClockAhead);
     }
@@ -81,7 +82,12 @@ fn check(bucket: &BucketDraft<'_, '_>, version: &ImportedVersion) -> Result<(), 
     if sum == Some(*bytes) { Ok(()) } else { Err(Refusal::SizeMismatch) }
 }
 
-fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) -> Decision<Result<(), Refusal>> {
+/// Inserts one version. `remote` is set if its bytes are at the source of the bucket.
+pub(crate) fn import_version(
+    bucket: &mut BucketDraft<'_, '_>,
+    imported: &ImportedVersion,
+    remote: Option<RemoteId>,
+) -> Decision<Result<(), Refusal>> {
     let key = imported.key.as_str();
     let origin = imported.origin;
     let Some(object) = &imported.object else {
@@ -95,7 +101,7 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
     if external.left_out.is_some() && replaced.is_some() {
         return Ok(Err(Refusal::PreconditionFailed));
     }
-    let content = content_of_version(external, &id);
+    let content = content_of_version(external, &id, remote);
     let record = ObjectRecord {
         bytes: external.bytes,
         etag: object.etag,
@@ -118,7 +124,7 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
     let owner = bucket.space.owner;
     match &content {
         Content::Parts { .. } => {
-            put_parts(bucket, external, &id, origin.modified_ms)?;
+            put_parts(bucket, external, &id, origin.modified_ms, remote)?;
             references::add_reference(bucket.draft, owner, &content)?;
         }
         Content::External { body } => put_row(bucket.draft, owner, body, external.bytes)?,
@@ -127,20 +133,26 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
     Ok(Ok(()))
 }
 
-fn content_of_version(external: &ExternalContent, id: &BodyId) -> Content {
+fn content_of_version(external: &ExternalContent, id: &BodyId, remote: Option<RemoteId>) -> Content {
     // A version that is left out needs a body for its reason, even if its size is not known.
     let is_placeholder = external.bytes == 0 && external.left_out.is_some();
     if !external.parts.is_empty() && !is_placeholder {
         Content::Parts { bucket: id.bucket, upload: external.upload }
     } else if external.bytes > 0 || is_placeholder {
         let sealed_bytes = external.sealed.as_ref().map(|sealed| sealed.stored_bytes.iter().sum::<u64>());
-        Content::External { body: Box::new(new_body(external, id.clone(), 0, sealed_bytes)) }
+        Content::External { body: Box::new(new_body(external, id.clone(), 0, sealed_bytes, remote)) }
     } else {
         Content::Empty
     }
 }
 
-fn new_body(external: &ExternalContent, id: BodyId, offset: u64, sealed_bytes: Option<u64>) -> ExternalBody {
+fn new_body(
+    external: &ExternalContent,
+    id: BodyId,
+    offset: u64,
+    sealed_bytes: Option<u64>,
+    remote: Option<RemoteId>,
+) -> ExternalBody {
     ExternalBody {
         id,
         locator: external.locator.clone(),
@@ -149,6 +161,7 @@ fn new_body(external: &ExternalContent, id: BodyId, offset: u64, sealed_bytes: O
         is_encrypted: external.is_encrypted,
         is_etag_md5: external.is_etag_md5,
         left_out: external.left_out.clone(),
+        remote,
     }
 }
 
@@ -158,6 +171,7 @@ fn put_parts(
     external: &ExternalContent,
     id: &BodyId,
     modified_ms: u64,
+    remote: Option<RemoteId>,
 ) -> Result<()> {
     let space = bucket.space;
     let mut offset = 0;
@@ -168,7 +182,7 @@ fn put_parts(
         let (content, md5): (Content, [u8; 16]) = if bytes == 0 {
             (Content::Empty, Md5::digest(b"").into())
         } else {
-            let body = new_body(external, BodyId { part: number, ..id.clone() }, offset, sealed_bytes);
+            let body = new_body(external, BodyId { part: number, ..id.clone() }, offset, sealed_bytes, remote);
             put_row(bucket.draft, space.owner, &body, bytes)?;
             (Content::External { body: Box::new(body) }, [0; 16])
         };
@@ -197,7 +211,9 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
     let must_match_etag = body.is_etag_md5 && is_copied;
     // Replication may have failed on this body, or on an earlier part.
     let state = version.replication.state;
-    let needs_sending = is_copied && state.is_undelivered() && (body.left_out.is_some() || state.has_dead_letters());
+    let may_have_failed = state.is_undelivered() && (body.left_out.is_some() || state.has_dead_letters());
+    // A version of the bucket's source is first queued here.
+    let needs_sending = is_copied && (may_have_failed || body.remote.is_some());
     delete_row(bucket.draft, owner, &body, bytes)?;
     let content = match &settle.result {
         BodyResult::LeftOut { reason } => {
@@ -279,8 +295,11 @@ pub(crate) fn check_shareable(
 }
 
 pub(crate) fn put_row(draft: &mut Draft<'_>, owner: OwnerKey, body: &ExternalBody, bytes: u64) -> Result<()> {
-    let row = ExternalBodyRecord { bytes, left_out: body.left_out.clone() };
+    let row = body.row(bytes);
     draft.put(body.id.row_key(owner), &row);
+    if row.is_at_source {
+        return Ok(());
+    }
     let totals = query::totals(draft.view(), owner)?.plus(ExternalTotals::from(&row));
     draft.put(OwnerSpace(owner).external_totals(), &totals);
     Ok(())
@@ -288,8 +307,11 @@ pub(crate) fn put_row(draft: &mut Draft<'_>, owner: OwnerKey, body: &ExternalBod
 
 /// Deletes the row of a body that no record refers to any more.
 pub(crate) fn delete_row(draft: &mut Draft<'_>, owner: OwnerKey, body: &ExternalBody, bytes: u64) -> Result<()> {
-    let row = ExternalBodyRecord { bytes, left_out: body.left_out.clone() };
+    let row = body.row(bytes);
     draft.delete(body.id.row_key(owner));
+    if row.is_at_source {
+        return Ok(());
+    }
     let totals = query::totals(draft.view(), owner)?.minus(ExternalTotals::from(&row));
     if totals == ExternalTotals::default() {
         draft.delete(OwnerSpace(owner).external_totals());

@@ -21,6 +21,7 @@ pub struct ListedBody {
     pub bytes: u64,
     /// Why the body is left out. `None` while it waits.
     pub left_out: Option<String>,
+    pub is_at_source: bool,
 }
 
 /// What a version or a part has at present, which may be the copy of its external body.
@@ -77,6 +78,11 @@ pub fn has_bodies(view: &dyn MetadataView, space: BucketSpace, key: &str) -> Res
     Ok(!list(view, &space.external_bodies_of(key), 1)?.is_empty())
 }
 
+/// Returns whether the key has a body at the source of its bucket. That is its oldest version, so its rows are the first.
+pub fn has_bodies_at_source(view: &dyn MetadataView, space: BucketSpace, key: &str) -> Result<bool> {
+    Ok(list(view, &space.external_bodies_of(key), 1)?.iter().any(|body| body.is_at_source))
+}
+
 /// Returns the locator of each version of the key that has an external body, or `None` if there are more than `limit`.
 pub fn locators(view: &dyn MetadataView, space: BucketSpace, key: &str, limit: usize) -> Result<Option<Vec<Bytes>>> {
     let mut locators = Vec::new();
@@ -90,7 +96,9 @@ pub fn locators(view: &dyn MetadataView, space: BucketSpace, key: &str, limit: u
         else {
             return Err(Error::new(ErrorKind::Corrupt, "no record refers to an external body"));
         };
-        locators.push(external.locator.clone());
+        if external.remote.is_none() {
+            locators.push(external.locator.clone());
+        }
         from = [BodyId { part: u16::MAX, ..listed.id }.row_key(space.owner), vec![0]].concat();
     }
     Ok(Some(locators))
@@ -113,6 +121,6 @@ fn decode(stored_key: &[u8], value: &[u8]) -> Result<ListedBody> {
     let Key::Bucket(space, BucketKey::ExternalBody { key, version, part }) = key::parse(stored_key)? else {
         return Err(Error::new(ErrorKind::Corrupt, "another record is among the external bodies"));
     };
-    let ExternalBodyRecord { bytes, left_out } = ExternalBodyRecord::from_bytes(value)?;
-    Ok(ListedBody { id: BodyId { bucket: space.bucket, key, version, part }, bytes, left_out })
+    let ExternalBodyRecord { bytes, left_out, is_at_source } = ExternalBodyRecord::from_bytes(value)?;
+    Ok(ListedBody { id: BodyId { bucket: space.bucket, key, version, part }, bytes, left_out, is_at_source })
 }

@@ -33,7 +33,7 @@ pub(crate) fn check_rows(records: &MemoryView) {
     let mut rows = BTreeMap::new();
     for (key, value) in records.iter() {
         if let Some((Content::External { body }, bytes)) = contents::referenced_by(key, value).unwrap() {
-            let row = ExternalBodyRecord { bytes, left_out: body.left_out.clone() };
+            let row = body.row(bytes);
             assert_eq!(expected.insert(body.id.row_key(owner()), row), None, "an external body is shared");
         }
         if let Key::Bucket(_, BucketKey::ExternalBody { .. }) = key::parse(key).unwrap() {
