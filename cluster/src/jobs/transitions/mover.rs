@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -119,17 +120,26 @@ impl Mover {
         let keeps_archived = self.are_in_place(&archived, class) && !self.are_in_place(&archived, target);
         pieces.retain(|piece| !self.data.is_in_place(&piece.content, target));
         let turn_ends = Instant::now() + TURN;
-        let copy = |piece| self.move_piece(space, queued.clone(), piece, target, turn_ends);
-        let mut copies = stream::iter(pieces).map(copy).buffer_unordered(PARTS_AT_ONCE);
-        let mut is_complete = true;
-        while let Some(result) = copies.try_next().await? {
-            match result {
-                PieceResult::Moved => {}
-                PieceResult::Postponed => is_complete = false,
-                PieceResult::Outdated => return Ok(()),
+        let mut waiting = pieces.into_iter();
+        let mut copies = FuturesUnordered::new();
+        // Copies that have begun are awaited after a failure too, so that none loses its pin during its commit.
+        let mut is_current = Ok(true);
+        loop {
+            let may_begin =
+                matches!(is_current, Ok(true)) && Instant::now() < turn_ends && self.client.leads(space.owner);
+            if may_begin
+                && copies.len() < PARTS_AT_ONCE
+                && let Some(piece) = waiting.next()
+            {
+                copies.push(self.move_piece(space, queued.clone(), piece, target));
+                continue;
+            }
+            let Some(result) = copies.next().await else { break };
+            if matches!(is_current, Ok(true)) {
+                is_current = result;
             }
         }
-        if is_complete {
+        if is_current? && waiting.next().is_none() {
             let versions = vec![FinishedMove { queued: queued.clone(), keeps_archived }];
             self.commit(space, MoveStep::FinishMoves { versions }).await?;
         }
@@ -140,27 +150,24 @@ impl Mover {
         pieces.iter().all(|piece| self.data.is_in_place(&piece.content, class))
     }
 
+    /// Returns `false` if the version was deleted, replaced or queued again.
     async fn move_piece(
         &self,
         space: BucketSpace,
         queued: QueuedVersion,
         piece: Piece,
         target: StorageClass,
-        turn_ends: Instant,
-    ) -> Result<PieceResult> {
-        let Content::Blob { blob: old, .. } = piece.content else { return Ok(PieceResult::Moved) };
-        if Instant::now() >= turn_ends || !self.client.leads(space.owner) {
-            return Ok(PieceResult::Postponed);
-        }
+    ) -> Result<bool> {
+        let Content::Blob { blob: old, .. } = piece.content else { return Ok(true) };
         // The semaphore is never closed.
         let _buffer = self.buffers.acquire_many(buffer_mib(&piece)).await;
         let copy = self.data.copy_to_class(space.owner, &piece.content, piece.bytes, target).await?;
         let step = MoveStep::ReplaceBlob { queued, part: piece.part, old, new: copy.content.clone() };
         if self.commit(space, step).await? {
-            return Ok(PieceResult::Moved);
+            return Ok(true);
         }
         self.data.discard_copy(copy);
-        Ok(PieceResult::Outdated)
+        Ok(false)
     }
 
     /// Goes back to the archived content if all of it can still be read. Otherwise the restored copy is moved again.
@@ -187,14 +194,6 @@ impl Mover {
             _ => Ok(true),
         }
     }
-}
-
-enum PieceResult {
-    Moved,
-    /// The turn of the version has ended.
-    Postponed,
-    /// The version was deleted, replaced or queued again.
-    Outdated,
 }
 
 fn buffer_mib(piece: &Piece) -> u32 {
