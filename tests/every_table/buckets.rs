@@ -17,7 +17,11 @@ use onggi_cluster::metadata::object::{ETag, ObjectHeaders, StorageClass, Version
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::region::{MirrorBucket, MirroredSettings};
+use onggi_cluster::metadata::remote::remote_by_name;
 use onggi_cluster::metadata::remote::{self, RemoteChange, RemoteSettings};
+use onggi_cluster::metadata::replication::mirror::{
+    Checks, MirrorRecord, MirrorResult, MirrorUploadRecord, SettleMirror,
+};
 use onggi_cluster::metadata::replication::{
     Destination, DestinationId, RefillOutbox, ReplicaTags, ReplicationRule, RuleFilter, SetReplicaTags, SetReplication,
     SettleOutbox, Settled, Settlement,
@@ -28,6 +32,7 @@ use onggi_cluster::metadata::testing::put_object;
 use onggi_cluster::metadata::transition::{MoveStep, RestoreObject};
 use onggi_cluster::metadata::upload::{CompleteUpload, NewPart, PartReference};
 use onggi_cluster::metadata::usage::UsageRecord;
+use onggi_cluster::remote::memory::MemoryRemote;
 use onggi_types::format::{Level, Record};
 
 use crate::accounts::TARGET;
@@ -63,6 +68,7 @@ pub async fn fill(store: &Store, user: UserId) -> Obstacles {
     fill_waiting(&Bucket::create(store, user, BOUNDARY, false).await).await;
     fill_destination(&Bucket::create(store, user, "destination", false).await).await;
     fill_sourced(&Bucket::create(store, user, "sourced", false).await).await;
+    fill_mirrored(&Bucket::create(store, user, "mirrored", false).await).await;
     let locked = Bucket::create(store, user, "locked", true).await;
     let held = fill_lock_check(&locked).await;
     let dropped = Bucket::create(store, user, "dropped", false).await;
@@ -161,6 +167,42 @@ async fn fill_waiting(bucket: &Bucket<'_>) {
     let settled = vec![Settled { destination: DestinationId(1), clock, result }];
     bucket.commit(OwnerChange::SettleOutbox(SettleOutbox { bucket: bucket.id, settled, refusal: None })).await;
     bucket.mark_replicated().await;
+}
+
+/// Leaves a check and an open upload of a mirror. Its remote has no key, so they stay.
+async fn fill_mirrored(bucket: &Bucket<'_>) {
+    let store = bucket.store;
+    store.commit_system(MemoryRemote::add_change("mirror")).await;
+    let remote = store.read_system(|view| remote_by_name(view, "mirror")).await.unwrap().id;
+    let rule = ReplicationRule { existing_objects: Some(false), ..rule_for_all(Destination::of_remote("mirror")) };
+    let set = SetReplication { bucket: bucket.id, role: String::new(), rules: vec![rule] };
+    bucket.commit(OwnerChange::SetReplication(set)).await;
+    let version = bucket.put("sent", SMALL).await;
+    let upload = Some(MirrorUploadRecord { remote, id: "open".to_owned(), version });
+    let results = vec![
+        MirrorResult::RowSettled { clock: version.clock() + 1, result: Settlement::Delivered, checks: Checks::Object },
+        MirrorResult::UploadChanged { key: "sent".to_owned(), upload },
+    ];
+    let settle = SettleMirror { bucket: bucket.id, destination: DestinationId(1), results, refusal: None };
+    bucket.commit(OwnerChange::SettleMirror(settle)).await;
+    let mirror = Some(MirrorRecord { user: bucket.user, bucket: bucket.id, name: bucket.name.to_owned() });
+    store.commit_system(SystemChange::AssignMirror { remote, mirror }).await;
+}
+
+fn rule_for_all(destination: Destination) -> ReplicationRule {
+    ReplicationRule {
+        id: "all".to_owned(),
+        priority: 1,
+        enabled: true,
+        filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
+        destination,
+        account: None,
+        storage_class: None,
+        owner_translated: false,
+        delete_markers: Some(true),
+        existing_objects: None,
+        replica_modifications: None,
+    }
 }
 
 /// Fills the tables of a replication destination. The resync stays unfinished, because the bucket is not marked as
@@ -355,19 +397,7 @@ impl<'s> Bucket<'s> {
 
     async fn replicate_to(&self, region: &str) {
         self.set(BucketSetting::Versioning(Versioning::Enabled)).await;
-        let rule = ReplicationRule {
-            id: "all".to_owned(),
-            priority: 1,
-            enabled: true,
-            filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
-            destination: Destination { region: region.to_owned(), bucket: self.name.to_owned() },
-            account: None,
-            storage_class: None,
-            owner_translated: false,
-            delete_markers: Some(true),
-            existing_objects: None,
-            replica_modifications: None,
-        };
+        let rule = rule_for_all(Destination { region: region.to_owned(), bucket: self.name.to_owned() });
         let set = SetReplication { bucket: self.id, role: String::new(), rules: vec![rule] };
         self.commit(OwnerChange::SetReplication(set)).await;
     }

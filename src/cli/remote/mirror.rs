@@ -48,7 +48,7 @@ pub async fn run(client: &AdminClient, command: MirrorCommand, json: bool) -> Re
                 "{bucket} is mirrored to {name}, {with} deletes; run `onggi admin remote status` to see the progress"
             );
             let request = SetMirror { bucket, prefix: prefix.unwrap_or_default(), deletes };
-            client.put(&format!("/remotes/{}/mirror", segment(&name)), &request).await?;
+            client.set(&format!("/remotes/{}/mirror", segment(&name)), &request).await?;
             output::done(json, &text)
         }
         MirrorCommand::Status => outbox::print_status(client, json).await,

@@ -218,7 +218,8 @@ impl AdminClient {
         decode(&self.send(Method::PATCH, path, serde_json::to_vec(body)?).await?)
     }
 
-    pub async fn put(&self, path: &str, body: &impl Serialize) -> Result<()> {
+    /// Like `put`, for a response without a body.
+    pub async fn set(&self, path: &str, body: &impl Serialize) -> Result<()> {
         self.send(Method::PUT, path, serde_json::to_vec(body)?).await.map(drop)
     }
 
