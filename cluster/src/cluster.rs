@@ -393,6 +393,8 @@ impl Cluster {
 mod cluster_test;
 #[cfg(test)]
 mod members_test;
+#[cfg(test)]
+mod tiers_test;
 
 #[cfg(test)]
 mod tests {

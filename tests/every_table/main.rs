@@ -10,6 +10,7 @@ mod drives;
 mod ranges;
 mod records;
 mod store;
+mod tiers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
@@ -53,6 +54,7 @@ async fn check_every_table(is_divided: bool) {
 
     let owners = accounts::fill(&home, &other, webhook.local_addr().unwrap()).await;
     let buckets = buckets::fill(&home, owners.ann).await;
+    let tier = tiers::fill(&home, owners.ann).await;
     if is_divided {
         ranges::divide_all(&home, owners.ann).await;
     }
@@ -71,6 +73,7 @@ async fn check_every_table(is_divided: bool) {
     check_saving(&home).await;
     check_master_key(&home, place.path()).await;
     check_split(&home).await;
+    tiers::check_blobs(&home, &tier, 3).await;
     check_saving(&home).await;
     let backup = place.path().join("backup");
     check_backup(&home, &backup).await;
@@ -86,6 +89,7 @@ async fn check_every_table(is_divided: bool) {
 
     buckets.allow_deletion(&home).await;
     check_deletion(&home, &owners, &unused).await;
+    assert_eq!(home.admin(&["tier", "list"])["tiers"][0]["blobs"], 0);
     check_saving(&home).await;
     home.stop().await;
 }
@@ -227,7 +231,8 @@ async fn check_backup(home: &Store, backup: &Path) {
     let backup = backup.to_str().unwrap();
     home.admin(&["backup", "create", backup]);
     home.admin(&["backup", "check", backup]);
-    let original = home.records().await;
+    let mut original = home.records().await;
+    original.retain(|key| !tiers::is_use_by_tier(&key::parse(key).unwrap()));
 
     let restored = Store::start("restored", Some(&home.master_key())).await;
     let founded = restored.records().await;

@@ -39,6 +39,7 @@ mod start;
 mod stop;
 mod sync;
 mod three_nodes;
+mod tiers;
 mod tls;
 mod waiting;
 mod wind_down;

@@ -45,6 +45,7 @@ mod recent_reads_test;
 mod releases_test;
 mod split_test;
 mod system_feed_test;
+mod tiers_test;
 
 const CLUSTER: ClusterId = [0xC1; 16];
 const KEY: MasterKey = MasterKey([7; 32]);

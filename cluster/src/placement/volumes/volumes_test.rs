@@ -8,6 +8,7 @@ mod kinds;
 mod mirrors;
 mod model;
 mod recoding;
+mod tiers;
 
 use onggi_types::layout::Code;
 
