@@ -24,7 +24,7 @@ pub struct BucketSource {
 }
 
 /// Says that a key's object at this source was deleted here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Record)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("source mark")]
 pub struct SourceMarkRecord {
     pub source: SourceId,
