@@ -4,6 +4,9 @@ use onggi_cluster::remote::memory::{Faults, MemoryRemote, add_remote};
 use onggi_cluster::remote::{PutOptions, RemoteBody, RemoteId, RemoteStore};
 use onggi_metadata::bucket_range::{Edge, Goal};
 use onggi_metadata::id::VersionId;
+use onggi_metadata::lifecycle::{
+    Expiration, ExpireVersions, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle,
+};
 use onggi_metadata::object::Pairs;
 use onggi_metadata::outcome::Refusal;
 use onggi_metadata::replication::mirror::{self, MirrorRecord};
@@ -297,6 +300,36 @@ async fn only_the_latest_version_counts_and_deletes_follow_only_if_the_rule_says
     assert_eq!(mirrored.remote.objects()["k"].body.len(), 4);
     assert_eq!(mirrored.remote.calls("delete"), 0);
     mirrored.region.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_expires_only_after_it_was_sent_and_then_at_the_remote_too() {
+    for bucket in [PLAIN, BUCKET] {
+        let mirrored = Mirrored::new(bucket, 0).await;
+        mirrored.set_rule(true).await;
+        mirrored.put("k", 1).await;
+        let rule = LifecycleRule {
+            id: "at once".to_owned(),
+            enabled: true,
+            filter: LifecycleFilter::default(),
+            expiration: Some(Expiration::Date(0)),
+            noncurrent: None,
+            upload_days: None,
+            transitions: Vec::new(),
+        };
+        let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
+        mirrored.region.change(OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })).await;
+        let versions = vec![("k".to_owned(), mirrored.versions("k").await[0])];
+        let expire = OwnerChange::ExpireVersions(ExpireVersions { bucket, versions });
+        mirrored.attempt(expire.clone()).await;
+        mirrored.region.begin_to_send(Arc::new(NoRegions));
+        mirrored.drained().await;
+        assert_eq!(mirrored.at_remote().len(), 1);
+        mirrored.attempt(expire).await;
+        mirrored.drained().await;
+        assert!(mirrored.at_remote().is_empty());
+        mirrored.region.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
