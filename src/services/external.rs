@@ -5,7 +5,7 @@ mod copy;
 mod import;
 
 pub use copy::CopyResult;
-pub(crate) use copy::Tap;
+pub(crate) use copy::{DAMAGED_AT_SOURCE, Tap};
 pub use import::{ImportEncryption, ImportResult, NewObject, NewVersion};
 pub use onggi_cluster::metadata::key::BucketSpace;
 pub use onggi_cluster::metadata::object::external::query::ListedBody;

@@ -12,7 +12,7 @@ use crate::object::external::ImportedVersion;
 use crate::remote::RemoteId;
 
 /// Tells the sources apart that a bucket has had. It is random.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Field)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field)]
 pub struct SourceId(pub u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]

@@ -51,7 +51,7 @@ pub async fn run(client: &AdminClient, arguments: SourceArguments, json: bool) -
     };
     if let Some(remote) = remote {
         let paused = arguments.paused || arguments.pause;
-        client.put(&path, &SetSource { remote, paused, first_only: false }).await?;
+        client.put::<BucketSource>(&path, &SetSource { remote, paused, first_only: false }).await?;
     }
     let mut source: BucketSource = client.get(&path).await?;
     while arguments.wait && source.state != SourceState::Complete {

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use md5::{Digest, Md5};
-use onggi_admin_wire::message::{AddRemote, Remote, RemoteList, SetSource};
+use onggi_admin_wire::message::{AddRemote, BucketSource, Remote, RemoteList, SetSource};
 use onggi_formats::percent::segment;
 use onggi_metadata::limits::REMOTE_NAME_BYTES;
 
@@ -44,7 +44,10 @@ impl Import<'_> {
         }
         let note = format!("its objects follow from the remote {name}; `onggi admin remote source` shows the progress");
         let source = SetSource { remote: name, paused: self.arguments.paused, first_only: true };
-        self.admin.put(&format!("/sources/{}", segment(bucket.name)), &source).await.context("its source")?;
+        self.admin
+            .put::<BucketSource>(&format!("/sources/{}", segment(bucket.name)), &source)
+            .await
+            .context("its source")?;
         self.report.note(bucket.source, &note);
         if bucket.has_versions {
             self.report.note(bucket.source, "its older versions and delete markers stay in the other store");

@@ -27,6 +27,7 @@ use crate::error::{BoxError, Error, ErrorKind, Result};
 use crate::external::{ExternalService, find_body};
 use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 
+pub(crate) const DAMAGED_AT_SOURCE: &str = "the bytes from the source of the bucket do not match their ETag";
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
 /// Sees the pieces of a body on their way to its copy. The range is the place of the body in its version.
@@ -151,6 +152,10 @@ impl ExternalService {
                     }
                 }
                 match self.settle(owner, settle(BodyResult::Copied { content, md5 })).await {
+                    // The bytes may have been damaged on their way.
+                    Err(Error::Refused(Refusal::ChecksumMismatch)) if body.remote.is_some() => {
+                        return Ok(CopyResult::SourceUnavailable(DAMAGED_AT_SOURCE.to_owned()));
+                    }
                     Err(Error::Refused(Refusal::ChecksumMismatch)) => "its data does not match its ETag".to_owned(),
                     result => return result,
                 }

@@ -3,12 +3,18 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::BoxFuture;
+use md5::{Digest, Md5};
+use onggi_cluster::ContentStream;
+use onggi_cluster::data::ExternalFault;
 use onggi_cluster::metadata::lifecycle::LifecycleRecord;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 
 use super::{Deletion, ObjectService};
 use crate::error::{Error, Result};
+use crate::external::DAMAGED_AT_SOURCE;
 use crate::metadata_access::InBucket;
 use crate::sources::{Flight, SourcedBucket};
 use crate::{FoundObject, ObjectBytes, ObjectTarget, Principal};
@@ -77,14 +83,37 @@ impl ObjectService {
     ) -> BoxFuture<'a, Result<ObjectBytes>> {
         Box::pin(async move {
             let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), None).await?;
-            let read = self.content.sharing(flight).read_with(own_key, &found.stored(), range).await;
+            let read = self.content.sharing(flight).read_with(own_key, &found.stored(), range.clone()).await;
             match (read, SourcedBucket::new(found.owner, &found.bucket)) {
                 (Err(error), Some(bucket)) if error.is_changed_at_source() => {
                     self.sources.refresh(&bucket, found.key.as_str(), found.version).await?;
                     Err(Error::Vanished)
                 }
+                (Ok(bytes), _) if is_verifiable(found, &range) => verified(bytes, found.object.etag.md5, range.end),
                 (read, _) => read,
             }
         })
     }
+}
+
+fn is_verifiable(found: &FoundObject, range: &Range<u64>) -> bool {
+    *range == (0..found.object.bytes) && found.object.content.external().is_some_and(|body| body.is_etag_md5)
+}
+
+/// Withholds the last piece of a whole object unless its MD5 is right. The fetch verifies only its own copy, but a reader
+/// may get its bytes from several responses.
+fn verified(bytes: ObjectBytes, expected: [u8; 16], size: u64) -> Result<ObjectBytes> {
+    let mut md5 = Md5::new();
+    let mut left = size;
+    let mut check = move |piece: Bytes| -> onggi_cluster::Result<Bytes> {
+        md5.update(&piece);
+        left = left.saturating_sub(piece.len() as u64);
+        if left == 0 && !piece.is_empty() && md5.finalize_reset()[..] != expected {
+            return Err(ExternalFault::Unavailable(DAMAGED_AT_SOURCE.to_owned()).into());
+        }
+        Ok(piece)
+    };
+    let first = check(bytes.first)?;
+    let rest = bytes.rest.map(|rest| -> ContentStream { Box::pin(rest.map(move |piece| check(piece?))) });
+    Ok(ObjectBytes { first, rest })
 }
