@@ -154,7 +154,7 @@ impl Tiers {
         if remote.is_read_only {
             status.problem = Some("the remote is read-only, so no blob is written or deleted there".to_owned());
         }
-        Ok(())
+        self.data.remote_blobs().check_sole_user(&status.tier).await
     }
 
     async fn measure_local(&self, status: &mut TierStatus, data_shards: u16) -> Result<()> {
@@ -193,6 +193,25 @@ impl Tiers {
     /// Deletes the orphans of a remote tier.
     pub fn scan<'a>(&'a self, tier: &'a TierRecord) -> BoxFuture<'a, Result<TierScan>> {
         Box::pin(self.data.tier_sweeper().scan(tier))
+    }
+
+    /// Lets this cluster delete from a remote tier again, after a copy of it has used the tier.
+    pub fn claim<'a>(&'a self, tier: &'a TierRecord) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.data.remote_blobs().claim(tier))
+    }
+
+    pub async fn marks(&self, tier: TierId) -> Result<Vec<u64>> {
+        self.data.remote_blobs().context().marks(tier).await
+    }
+
+    /// Tries to delete the marks of a remote tier that was removed. They are empty objects, so a failure is only logged.
+    pub fn delete_marks<'a>(&'a self, tier: &'a TierRecord, marks: &'a [u64]) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let deleted = timeout(LIST_WAIT, self.data.remote_blobs().delete_marks(tier, marks)).await;
+            if !matches!(deleted, Ok(Ok(()))) {
+                tracing::info!(class = %tier.class, "the mark of a removed tier stays on its remote");
+            }
+        })
     }
 
     /// Fails with `Conflict` unless a remote tier is drained, and no blob is or will be referenced in it. With

@@ -34,6 +34,8 @@ pub enum TierCommand {
     },
     /// Delete the orphans of a remote tier now
     Scan { class: String },
+    /// Delete from a remote tier again, once the copy of this store that has used it is gone for good
+    Claim { class: String },
 }
 
 pub async fn run(client: &AdminClient, command: TierCommand, json: bool) -> Result<()> {
@@ -60,6 +62,10 @@ pub async fn run(client: &AdminClient, command: TierCommand, json: bool) -> Resu
         TierCommand::Remove { class, force } => {
             client.delete(&format!("{}?force={force}", path(&class))).await?;
             output::done(json, &format!("the tier of {class} was removed"))
+        }
+        TierCommand::Claim { class } => {
+            let _tier: TierInfo = client.post(&format!("{}/claim", path(&class)), &()).await?;
+            output::done(json, &format!("this store deletes from the tier of {class} again"))
         }
         TierCommand::Scan { class } => {
             let scan: TierScan = client.post(&format!("{}/scan", path(&class)), &()).await?;

@@ -104,19 +104,33 @@ impl TierService {
     pub async fn remove(&self, class: StorageClass, is_forced: bool) -> Result<()> {
         let tiers = self.tiers.current().await?;
         let tier = tiers.by_class(class).ok_or(Error::Refused(Refusal::NoSuchTier))?;
-        if tier.remote().is_some() {
-            self.tiers.check_empty(tier, is_forced).await?;
+        let removal = TierChange::RemoveTier { class, epoch: tiers.epoch };
+        if tier.remote().is_none() {
+            return self.commit(removal).await;
         }
-        self.commit(TierChange::RemoveTier { class, epoch: tiers.epoch }).await
+        self.tiers.check_empty(tier, is_forced).await?;
+        let marks = self.tiers.marks(tier.id).await?;
+        self.commit(removal).await?;
+        self.tiers.delete_marks(tier, &marks).await;
+        Ok(())
     }
 
     /// Deletes the orphans of a remote tier.
     pub async fn scan(&self, class: StorageClass) -> Result<TierScan> {
+        Ok(self.tiers.scan(&self.remote_tier(class).await?).await?)
+    }
+
+    /// Lets this cluster delete from a remote tier again, after a copy of it has used the tier.
+    pub async fn claim(&self, class: StorageClass) -> Result<()> {
+        Ok(self.tiers.claim(&self.remote_tier(class).await?).await?)
+    }
+
+    async fn remote_tier(&self, class: StorageClass) -> Result<TierRecord> {
         let tier = self.existing(class).await?;
         if tier.remote().is_none() {
-            return Err(conflict("the tier is on the cluster's own disks, which the sweep scans".to_owned()));
+            return Err(conflict("the tier is on the cluster's own disks, and not on a remote".to_owned()));
         }
-        Ok(self.tiers.scan(&tier).await?)
+        Ok(tier)
     }
 
     async fn existing(&self, class: StorageClass) -> Result<TierRecord> {

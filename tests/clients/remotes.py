@@ -89,10 +89,10 @@ class Place:
         return {tag["Key"]: tag["Value"] for tag in self.s3.get_object_tagging(**self.name(key))["TagSet"]}
 
     def list_keys(self, **options) -> list[str]:
-        """Returns the keys of all pages in the order of the listing. SeaweedFS also lists the folders that it has emptied."""
+        """Returns the keys of all pages in the order of the listing. It leaves out emptied folders and the marks of tiers."""
         pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix=self.prefix, **options)
         keys = (entry["Key"] for page in pages for entry in page.get("Contents", []))
-        return [key.removeprefix(self.prefix) for key in keys if not key.endswith("/")]
+        return [key.removeprefix(self.prefix) for key in keys if not key.endswith("/") and "-marks/" not in key]
 
     def uploads(self) -> list[str]:
         return [upload["Key"] for upload in self.s3.list_multipart_uploads(Bucket=self.bucket).get("Uploads", [])]

@@ -9,7 +9,9 @@ use onggi_cluster::metadata::object::command::PutObject;
 use onggi_cluster::metadata::object::{StorageClass, VersionOptions};
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::testing::put_object;
+use onggi_cluster::metadata::tier::{TierChange, TierId};
 use onggi_cluster::remote::memory::MemoryRemote;
 use onggi_cluster::remote::{RemoteConnector, RemoteError, RemoteErrorKind, RemoteRecord, RemoteResult, RemoteStore};
 
@@ -37,6 +39,7 @@ pub async fn fill(store: &Store, user: UserId) -> MemoryRemote {
     metadata.remotes().clients().set_connector(Arc::new(Connector(remote.clone())));
     store.commit_system(MemoryRemote::add_change(REMOTE)).await;
     store.admin(&["remote", "tier", "COLD", REMOTE]);
+    store.commit_system(SystemChange::ChangeTier(TierChange::AddTierMark { tier: TierId(1), mark: 1 })).await;
     let created = metadata.create_bucket(user, "tiered".to_owned(), String::new()).await.unwrap();
     let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
     let owner = user.key_of(bucket);
@@ -55,7 +58,7 @@ pub async fn fill(store: &Store, user: UserId) -> MemoryRemote {
 pub async fn check_blobs(store: &Store, remote: &MemoryRemote, expected: usize) {
     eventually("the tier has its blobs", async || {
         let counted = store.admin(&["tier", "list"])["tiers"][0]["blobs"].clone();
-        let stored = remote.objects().len();
+        let stored = remote.objects_without_marks().len();
         if counted == expected && stored == expected { Vec::new() } else { vec![format!("{counted} and {stored}")] }
     })
     .await;

@@ -28,7 +28,12 @@ async fn get(node: &Node, key: &str) -> (StatusCode, Vec<u8>) {
 
 async fn remote_keys(remote: &Node) -> Vec<String> {
     let listed = remote.s3_client().list_objects_v2().bucket("cold").send().await.unwrap();
-    listed.contents().iter().map(|object| object.key().unwrap().to_owned()).collect()
+    listed
+        .contents()
+        .iter()
+        .map(|object| object.key().unwrap().to_owned())
+        .filter(|key| !key.contains("-marks/"))
+        .collect()
 }
 
 fn wait_for_blobs(node: &Node, blobs: u64) {

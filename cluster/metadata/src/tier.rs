@@ -22,6 +22,9 @@ use crate::volume;
 /// The volumes on disks have numbers up to this one. Each higher number stands for a remote tier, and has no record.
 pub const LAST_LOCAL_VOLUME: VolumeId = VolumeId(1 << 21);
 
+/// The most marks of a tier that are remembered. A late request may bring an older one back to the remote.
+const MARKS_MAX: usize = 64;
+
 /// The number of a tier, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Field)]
 pub struct TierId(pub u32);
@@ -131,6 +134,14 @@ impl TierRecord {
     }
 }
 
+/// The random numbers that this cluster has left on the remote of a tier, oldest first. Any other mark there is from a
+/// copy of the cluster's disks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("tier marks record")]
+pub struct TierMarksRecord {
+    pub marks: Vec<u64>,
+}
+
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum TierChange {
     /// Creates the tier of a class, or ends its drain. Refused if the class has a tier in another location.
@@ -144,12 +155,19 @@ pub enum TierChange {
     /// Like `SystemChange::CreateVolumes`, for a local tier.
     #[tag(3)]
     CreateTierVolumes { tier: TierId, last: VolumeId, data_shards: u16, holders: Vec<Vec<NodeId>> },
+    #[tag(4)]
+    AddTierMark { tier: TierId, mark: u64 },
 }
 
 // ---- queries ----
 
 pub fn tiers(view: &dyn MetadataView) -> Result<TiersRecord> {
     Ok(record(view, &SystemSpace.tiers())?.unwrap_or_default())
+}
+
+pub fn marks(view: &dyn MetadataView, tier: TierId) -> Result<Vec<u64>> {
+    let record: Option<TierMarksRecord> = record(view, &SystemSpace.tier_marks(tier.0))?;
+    Ok(record.unwrap_or_default().marks)
 }
 
 // ---- decisions ----
@@ -170,7 +188,15 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TierChange) -> Decision<Out
                 Some(remote) => remote::remove_use(draft, remote, &tier.remote_use())?,
                 None => volume::release_from_tier(draft, tier.id)?,
             }
+            draft.delete_if_present(SystemSpace.tier_marks(tier.id.0))?;
             all.tiers.retain(|other| other.id != tier.id);
+        }
+        TierChange::AddTierMark { tier, mark } => {
+            before.by_id(*tier).ok_or(Refusal::NoSuchTier)?;
+            let mut marks = marks(draft.view(), *tier)?;
+            marks.push(*mark);
+            let marks = marks.split_off(marks.len().saturating_sub(MARKS_MAX));
+            draft.put(SystemSpace.tier_marks(tier.0), &TierMarksRecord { marks });
         }
         TierChange::CreateTierVolumes { tier, last, data_shards, holders } => {
             let Some(TierLocation::Local { disks, .. }) = before.by_id(*tier).map(|tier| tier.location) else {

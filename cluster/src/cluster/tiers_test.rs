@@ -33,6 +33,8 @@ use crate::tiers::{TierStatus, Tiers};
 
 const COLD: StorageClass = StorageClass::GLACIER;
 const GRACE: Duration = Duration::from_millis(300);
+/// A process with this grace period neither scans nor marks its tier during a test.
+const LONG_GRACE: Duration = Duration::from_secs(3600);
 /// Long enough for a freed blob to be deleted if nothing keeps it.
 const SWEEP_TIME: Duration = Duration::from_millis(2500);
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -200,7 +202,7 @@ impl Store {
     async fn scan_until_only(&self, objects: usize) {
         until("the orphans are gone", async || {
             self.scan().await;
-            self.remote.objects().len() == objects && self.remote.open_uploads().is_empty()
+            self.remote.objects_without_marks().len() == objects && self.remote.open_uploads().is_empty()
         })
         .await;
     }
@@ -236,7 +238,8 @@ async fn every_kind_of_body_goes_to_the_tier_and_back_as_it_is_stored() {
         assert!(data.is_in_place(&back.content.content, StorageClass::STANDARD_IA));
         assert_ne!(blob_of(&back.content.content).without_volume(), blob_of(&original.content).without_volume());
 
-        let object = store.remote.objects()[&store.key_of(blob_of(&cold.content.content)).await].body.clone();
+        let object =
+            store.remote.objects_without_marks()[&store.key_of(blob_of(&cold.content.content)).await].body.clone();
         let has_plain_text = object.windows(16).any(|window| window == &body[..16]);
         assert_eq!(has_plain_text, !is_encrypted);
         let bytes = body.len() as u64;
@@ -256,7 +259,7 @@ async fn every_kind_of_body_goes_to_the_tier_and_back_as_it_is_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_takes_two_requests_and_a_range_one() {
-    let store = Store::start().await;
+    let store = Store::with_grace(LONG_GRACE).await;
     let small = body(300_000, 1);
     let cold = store.put_cold("small", &small).await;
     assert_eq!(store.copy_calls(), 2);
@@ -320,8 +323,7 @@ async fn lost_late_and_repeated_requests_leave_no_wrong_byte_and_no_orphan() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_at_any_step_loses_nothing_and_the_scan_finds_what_it_leaves() {
-    // With a long grace period, this process does not scan.
-    let store = Store::with_grace(WAIT_MAX).await;
+    let store = Store::with_grace(LONG_GRACE).await;
     let committed = body(100_000, 1);
     store.put_cold("committed", &committed).await;
     store.put_cold("deleted", &committed).await;
@@ -342,7 +344,7 @@ async fn a_crash_at_any_step_loses_nothing_and_the_scan_finds_what_it_leaves() {
     store.remote.set_faults(Faults { is_down: true, ..Faults::default() });
     store.overwrite("deleted").await;
     sleep(SWEEP_TIME).await;
-    assert_eq!((store.remote.objects().len(), store.remote.open_uploads().len()), (4, 3));
+    assert_eq!((store.remote.objects_without_marks().len(), store.remote.open_uploads().len()), (4, 3));
 
     let store = store.killed().await;
     store.remote.set_faults(Faults::default());
@@ -358,13 +360,13 @@ async fn a_copy_that_the_remote_has_damaged_is_not_reported() {
     let original = store.write(&body(200_000, 1)).await;
     store.remote.set_faults(Faults { delay_max: Duration::from_millis(2), ..Faults::default() });
     let mut copy = store.cluster.data().copy_to_class(owner(), &original.content, original.bytes, COLD);
-    while store.remote.objects().is_empty() {
+    while store.remote.objects_without_marks().is_empty() {
         assert!(futures::poll!(&mut copy).is_pending());
         sleep(Duration::from_millis(1)).await;
     }
-    store.remote.objects().keys().for_each(|key| store.remote.damage(key));
+    store.remote.objects_without_marks().keys().for_each(|key| store.remote.damage(key));
     assert_eq!(copy.await.err().unwrap().kind(), ErrorKind::Unavailable);
-    until("the copy is deleted", async || store.remote.objects().is_empty()).await;
+    until("the copy is deleted", async || store.remote.objects_without_marks().is_empty()).await;
     assert_eq!(store.status().await.problem, None);
 
     store.remote.set_faults(Faults { is_full: true, ..Faults::default() });
@@ -389,7 +391,7 @@ async fn a_remote_that_is_down_or_has_wrong_bytes_gives_errors_and_is_reported()
 
     store.remote.set_faults(Faults::default());
     assert_eq!((store.status().await.problem, store.lost().await.len()), (None, 0));
-    let objects = store.remote.objects();
+    let objects = store.remote.objects_without_marks();
     store.remote.insert(&cut.0, objects[&cut.0].body.slice(..200_000));
     store.remote.damage(&flipped.0);
     store.remote.remove(&missing.0);
@@ -421,7 +423,7 @@ async fn a_delete_waits_for_downloads_backups_and_the_remote() {
     let content = store.put_cold("read", &bytes).await;
     let key = store.key_of(blob_of(&content.content)).await;
     // A repeated request has added a version.
-    store.remote.insert(&key, store.remote.objects()[&key].body.clone());
+    store.remote.insert(&key, store.remote.objects_without_marks()[&key].body.clone());
     let download = store.cluster.data().read(&content.content, content.bytes, 0..content.bytes);
     store.overwrite("read").await;
     store.scan().await;
@@ -470,10 +472,10 @@ async fn the_scan_keeps_copies_that_wait_for_their_commit_and_what_others_have_w
     store.scan().await;
     sleep(2 * GRACE).await;
     assert_eq!(store.scan().await, TierScan { blobs: 1, strangers: 4, ..TierScan::default() });
-    assert!(strangers.iter().all(|key| store.remote.objects().contains_key(key)));
+    assert!(strangers.iter().all(|key| store.remote.objects_without_marks().contains_key(key)));
 
     store.cluster.data().discard_copy(waiting);
-    until("the copy is deleted", async || store.remote.objects().len() == strangers.len()).await;
+    until("the copy is deleted", async || store.remote.objects_without_marks().len() == strangers.len()).await;
     store.cluster.stop().await;
 }
 
@@ -501,7 +503,7 @@ async fn a_tier_is_removed_only_when_it_is_empty_and_its_remote_only_then() {
     store.change(TierChange::DrainTier { class: COLD }).await;
     assert_eq!(overtaken.await.err().unwrap().kind(), ErrorKind::Unavailable);
     until("the object is back", async || !data.is_remote(&store.content("cold").await.content)).await;
-    until("its blob is deleted", async || store.remote.objects().len() == 1).await;
+    until("its blob is deleted", async || store.remote.objects_without_marks().len() == 1).await;
     assert!(obstacle().await.unwrap().contains("not deleted from the remote"));
     store.remote.set_faults(Faults { is_down: true, ..Faults::default() });
     assert!(obstacle().await.unwrap().contains("may still be under way"));
@@ -514,4 +516,31 @@ async fn a_tier_is_removed_only_when_it_is_empty_and_its_remote_only_then() {
     assert_eq!(remove_remote().await, Outcome::Done);
     assert!(store.read(&store.content("cold").await).await.unwrap() == bytes);
     store.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_the_disks_deletes_nothing_from_the_tier_of_the_original() {
+    let live = Store::start().await;
+    let bytes = body(100_000, 1);
+    let shared = live.put_cold("shared", &bytes).await;
+    let engine = live.engine.killed();
+    let later = live.put_cold("later", &bytes).await;
+    let cluster = Store::run(&engine, GRACE).await;
+    cluster.metadata().remotes().clients().set_connector(Arc::new(live.remote.clone()));
+    let trial = Store { cluster, remote: live.remote.clone(), bucket: live.bucket, engine };
+    trial.overwrite("shared").await;
+    let tier = live.tier().await;
+    for store in [&trial, &live] {
+        until("each knows of the other", async || store.tiers().scan(&tier).await.is_err()).await;
+        assert!(store.status().await.problem.unwrap().contains("onggi admin tier claim GLACIER"));
+    }
+    sleep(2 * SWEEP_TIME).await;
+    assert!(live.read(&shared).await.unwrap() == bytes && live.read(&later).await.unwrap() == bytes);
+
+    trial.put_cold("only in the trial", &bytes).await;
+    trial.cluster.stop().await;
+    live.tiers().claim(&tier).await.unwrap();
+    live.scan_until_only(2).await;
+    assert_eq!(live.status().await.problem, None);
+    live.cluster.stop().await;
 }

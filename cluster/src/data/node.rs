@@ -151,6 +151,7 @@ impl DataNode {
         let remote_blobs = RemoteBlobs::new(options.tiers, replicas.clone(), references.clone());
         let tier_sweeper = TierSweeper::new(TierSweeperParts {
             clock: clock.clone(),
+            random: environment.random.clone(),
             blobs: remote_blobs.clone(),
             readers: readers.clone(),
             references: references.clone(),

@@ -6,6 +6,7 @@
 
 mod blocks;
 mod download;
+mod marks;
 mod remote_blobs;
 mod retry;
 mod sweep;
@@ -49,7 +50,12 @@ pub trait TierContext: Send + Sync + 'static {
     /// Returns what the groups count in each remote tier. It may be slightly out of date.
     fn usage(&self) -> BoxFuture<'_, Result<TierUsageRecord>>;
 
-    /// Returns whether this node makes the regular scans. Two nodes at once do no harm.
+    /// Returns the marks of a tier, with every one that was acknowledged before the call.
+    fn marks(&self, tier: TierId) -> BoxFuture<'_, Result<Vec<u64>>>;
+
+    fn add_mark(&self, tier: TierId, mark: u64) -> BoxFuture<'_, Result<()>>;
+
+    /// Returns whether this node makes the regular scans and marks. Two nodes at once do no harm.
     fn is_scanner(&self) -> bool;
 
     fn removed_nodes(&self) -> BTreeSet<NodeId>;

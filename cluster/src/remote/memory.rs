@@ -145,6 +145,13 @@ impl MemoryRemote {
         self.state().bucket.latest().map(|(key, object)| (key.clone(), object.clone())).collect()
     }
 
+    /// Like `objects`, without the marks that a cluster leaves beside its tiers.
+    pub fn objects_without_marks(&self) -> BTreeMap<String, MemoryObject> {
+        let mut objects = self.objects();
+        objects.retain(|key, _| !key.contains("-marks/"));
+        objects
+    }
+
     /// Returns the versions of a key, oldest first. `None` is a delete marker.
     pub fn versions(&self, key: &str) -> Vec<Option<MemoryObject>> {
         self.state().bucket.versions(key)

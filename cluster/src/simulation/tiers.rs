@@ -260,7 +260,7 @@ impl TieredVersions {
         let world = self.world.clone();
         let (_, up) = world.up().swap_remove(0);
         self.change_tier(&up, TierChange::DrainTier { class: CLASS }).await.expect("drains");
-        failing_disks::until(&world, "the remote is empty", || world.remote().objects().is_empty()).await;
+        failing_disks::until(&world, "the remote is empty", || world.remote().objects_without_marks().is_empty()).await;
         invariants::converge(&world).await;
         world.remote().set_faults(Faults { is_down: true, ..Faults::default() });
         self.read_all().await;

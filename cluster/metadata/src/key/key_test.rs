@@ -193,6 +193,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.transfer(300), Key::System(SystemKey::Transfer { id: 300 })),
         (SystemSpace.link_holder(LinkId([8; 16])), Key::System(SystemKey::LinkHolder(LinkId([8; 16])))),
         (SystemSpace.tiers(), Key::System(SystemKey::Tiers)),
+        (SystemSpace.tier_marks(1), Key::System(SystemKey::TierMarks { tier: 1 })),
         (SystemSpace.tolerance(), Key::System(SystemKey::Tolerance)),
         (SystemSpace.disk_kind(NodeId(2)), Key::System(SystemKey::DiskKind(NodeId(2)))),
         (SystemSpace.master_keys(), Key::System(SystemKey::MasterKeys)),

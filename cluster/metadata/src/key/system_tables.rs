@@ -119,6 +119,9 @@ keys! {
         /// `TiersRecord`. A restore puts all blobs on the disks of the new cluster.
         0xB0 tiers = Tiers;
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
+        /// `TierMarksRecord`
+        0xB2 tier_marks = TierMarks { tier: u32 };
+            backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
         /// `ToleranceRecord`
         0x30 tolerance = Tolerance;
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;

@@ -70,7 +70,7 @@ async fn any_machine_reads_from_a_remote_tier_and_its_download_delays_the_delete
     put(nodes.on(NodeId(2)), bucket, "cold", &Bytes::new()).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(download.try_collect::<Vec<Bytes>>().await.unwrap().concat() == body);
-    nodes.wait("the blob is deleted", || memory.objects().is_empty()).await;
+    nodes.wait("the blob is deleted", || memory.objects_without_marks().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,11 +7,14 @@ use futures::future::BoxFuture;
 
 use crate::client::Route;
 use crate::data::TierContext;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
+use crate::metadata::command::Change;
 use crate::metadata::membership::NodeState;
+use crate::metadata::outcome::Outcome;
+use crate::metadata::system_change::SystemChange;
 use crate::metadata::tier::usage::TierUsageRecord;
-use crate::metadata::tier::{self, TiersRecord};
+use crate::metadata::tier::{self, TierChange, TierId, TiersRecord};
 use crate::placement::{LoadReporter, NodeComponents};
 use crate::remote::{RemoteFuture, RemoteId, RemoteStore};
 
@@ -26,6 +29,20 @@ impl TierContext for NodeComponents {
 
     fn usage(&self) -> BoxFuture<'_, Result<TierUsageRecord>> {
         Box::pin(async move { LoadReporter::new(self.clone()).tier_usage().await })
+    }
+
+    fn marks(&self, tier: TierId) -> BoxFuture<'_, Result<Vec<u64>>> {
+        Box::pin(self.metadata.read(Route::System, move |view| tier::marks(view, tier)))
+    }
+
+    fn add_mark(&self, tier: TierId, mark: u64) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let change = SystemChange::ChangeTier(TierChange::AddTierMark { tier, mark });
+            match self.metadata.commit(Change::System(change)).await? {
+                Outcome::Done => Ok(()),
+                other => Err(Error::new(ErrorKind::Conflict, format!("cannot add the mark of a tier: {other:?}"))),
+            }
+        })
     }
 
     fn is_scanner(&self) -> bool {

@@ -113,6 +113,7 @@ impl Bench {
         let options = SweepOptions { interval: Duration::from_secs(1), grace: GRACE };
         let tiers = TierSweeper::new(TierSweeperParts {
             clock: clock.clone(),
+            random: onggi_storage_engine::env::Environment::real().random,
             blobs: RemoteBlobs::new(Arc::new(NoTiers), replicas.subscribe(), references.clone()),
             readers: readers.clone(),
             references: references.clone(),

@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use crate::data::TierContext;
 use crate::error::Result;
 use crate::id::NodeId;
-use crate::metadata::tier::TiersRecord;
 use crate::metadata::tier::usage::TierUsageRecord;
+use crate::metadata::tier::{TierId, TiersRecord};
 use crate::remote::{RemoteError, RemoteErrorKind, RemoteFuture, RemoteId, RemoteStore};
 
 pub struct NoTiers;
@@ -26,6 +26,14 @@ impl TierContext for NoTiers {
 
     fn usage(&self) -> BoxFuture<'_, Result<TierUsageRecord>> {
         Box::pin(ready(Ok(TierUsageRecord::default())))
+    }
+
+    fn marks(&self, _: TierId) -> BoxFuture<'_, Result<Vec<u64>>> {
+        Box::pin(ready(Ok(Vec::new())))
+    }
+
+    fn add_mark(&self, _: TierId, _: u64) -> BoxFuture<'_, Result<()>> {
+        Box::pin(ready(Ok(())))
     }
 
     fn is_scanner(&self) -> bool {

@@ -21,7 +21,10 @@ use crate::remote::{ListOptions, ReadOptions, RemoteError, RemoteErrorKind, Remo
 const DAMAGED_MAX: usize = 1024;
 
 /// The most calls at once for checking or deleting blobs.
-pub(super) const CALLS_MAX: usize = 32;
+const CALLS_MAX: usize = 32;
+
+/// The most versions of one key that are deleted at a time. Each repeated request may have added one.
+const VERSIONS_MAX: usize = 16;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -37,6 +40,7 @@ pub(crate) struct RemoteBlobs {
 pub(super) struct TierStore {
     pub store: Arc<dyn RemoteStore>,
     pub directory: String,
+    pub marks_directory: String,
     id: TierId,
 }
 
@@ -52,6 +56,49 @@ impl TierStore {
         let blob = BlobId::from_bytes(bytes);
         let is_own = TierId::from_remote_blob(blob) == Some(self.id) && blob == blob.whole() && self.key(blob) == key;
         is_own.then_some(blob)
+    }
+
+    /// Deletes these objects with all their versions, and returns how many the remote has not refused to delete.
+    pub async fn delete_all(&self, keys: &[String]) -> RemoteResult<u64> {
+        if keys.is_empty() {
+            return Ok(0);
+        }
+        let is_versioned = match with_retries(|| self.store.is_versioned()).await {
+            Err(error) if error.kind == RemoteErrorKind::Denied => false,
+            answer => answer?,
+        };
+        let deletes: Vec<_> = keys.iter().map(|key| self.delete_unless_refused(key, is_versioned)).collect();
+        let deleted: Vec<bool> = stream::iter(deletes).buffer_unordered(CALLS_MAX).try_collect().await?;
+        Ok(deleted.into_iter().map(u64::from).sum())
+    }
+
+    /// An object that the remote protects, as with Object Lock, must not keep the others from being deleted.
+    async fn delete_unless_refused(&self, key: &str, is_versioned: bool) -> RemoteResult<bool> {
+        match self.delete(key, is_versioned).await {
+            Ok(()) => Ok(true),
+            Err(error) if matches!(error.kind, RemoteErrorKind::Denied | RemoteErrorKind::Rejected) => {
+                tracing::warn!(key, %error, "a remote tier refuses to delete an object; it is tried again later");
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn delete(&self, key: &str, is_versioned: bool) -> RemoteResult<()> {
+        if !is_versioned {
+            return with_retries(|| self.store.delete(key, None)).await;
+        }
+        // A delete marker would hide the bytes from the scan, and keep them.
+        let options = ReadOptions::default();
+        for _ in 0..VERSIONS_MAX {
+            let head = match with_retries(|| self.store.head(key, &options)).await {
+                Err(error) if error.kind == RemoteErrorKind::NotFound => break,
+                head => head?,
+            };
+            let version = head.version.as_deref().unwrap_or("null");
+            with_retries(|| self.store.delete(key, Some(version))).await?;
+        }
+        Ok(())
     }
 
     async fn probe(&self) -> RemoteResult<()> {
@@ -90,7 +137,8 @@ impl RemoteBlobs {
         let (Some(remote), Some(directory)) = (tier.remote(), tier.directory()) else {
             return Err(RemoteError::new(RemoteErrorKind::Misconfigured, "the tier has no remote"));
         };
-        Ok(TierStore { store: self.context.open_remote(remote).await?, directory, id: tier.id })
+        let marks_directory = format!("{}-marks/", directory.trim_end_matches('/'));
+        Ok(TierStore { store: self.context.open_remote(remote).await?, directory, marks_directory, id: tier.id })
     }
 
     pub(super) async fn open(&self, id: TierId) -> Result<TierStore> {

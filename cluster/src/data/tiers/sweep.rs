@@ -3,21 +3,21 @@
 //!
 //! Invariants: only a key that the tier can have written is deleted, and only if the current state of its owner's group
 //! has no reference to it, and no download, backup or copy uses it. The scan must see that twice, so far apart that a
-//! commit which was under way at the first time has ended.
+//! commit which was under way at the first time has ended. Nothing is deleted while another cluster may use the tier.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::stream::{self, StreamExt, TryStreamExt};
-use onggi_storage_engine::env::Clock;
+use futures::future::join_all;
+use onggi_storage_engine::env::{Clock, Random};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::COPY_TIME_MAX;
-use super::remote_blobs::{CALLS_MAX, RemoteBlobs, TierStore};
+use super::remote_blobs::{RemoteBlobs, TierStore};
 use super::retry::with_retries;
 use crate::data::SweepOptions;
 use crate::data::garbage::references::BlobReferences;
@@ -27,7 +27,7 @@ use crate::data::write::open_blobs::COMMIT_TIME_MAX;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId};
 use crate::metadata::tier::{TierId, TierRecord};
-use crate::remote::{ListOptions, ReadOptions, RemoteErrorKind, RemoteResult};
+use crate::remote::{ListOptions, RemoteErrorKind, RemoteResult};
 
 /// The most blobs in the queue, and the most that the scans remember. Each takes up to 60 bytes.
 const BLOBS_MAX: usize = 256 * 1024;
@@ -40,8 +40,9 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a scan that has failed.
 const SCAN_RETRY_MAX: Duration = Duration::from_secs(600);
 
-/// The most versions of one key that are deleted at a time. Each repeated request may have added one.
-const VERSIONS_MAX: usize = 16;
+/// A new mark is left on each remote this many times in a grace period, but not more often than the second value says.
+const MARKS_PER_GRACE: u32 = 12;
+const MARK_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// What a scan has found in the directory of a tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +59,7 @@ pub struct TierScan {
 
 pub(crate) struct TierSweeperParts {
     pub clock: Arc<dyn Clock>,
+    pub random: Arc<dyn Random>,
     pub blobs: RemoteBlobs,
     pub readers: Readers,
     pub references: BlobReferences,
@@ -69,6 +71,8 @@ pub(crate) struct TierSweeperParts {
 #[derive(Clone)]
 pub(crate) struct TierSweeper {
     parts: Arc<TierSweeperParts>,
+    started_at: Instant,
+    started_ms: u64,
     queue: Arc<Mutex<VecDeque<BlobId>>>,
     queued: Arc<Notify>,
     /// The orphans that the last scan of each tier has left, and since when each is known as one.
@@ -77,7 +81,14 @@ pub(crate) struct TierSweeper {
 
 impl TierSweeper {
     pub(in crate::data) fn new(parts: TierSweeperParts) -> Self {
-        Self { parts: Arc::new(parts), queue: Arc::default(), queued: Arc::default(), orphans: Arc::default() }
+        Self {
+            started_at: parts.clock.now(),
+            started_ms: parts.clock.unix_ms(),
+            parts: Arc::new(parts),
+            queue: Arc::default(),
+            queued: Arc::default(),
+            orphans: Arc::default(),
+        }
     }
 
     /// Queues remote blobs that no commit will ever refer to.
@@ -91,7 +102,39 @@ impl TierSweeper {
     }
 
     pub(in crate::data) async fn run(self, stop: CancellationToken) {
-        futures::join!(stop.run_until_cancelled(self.delete_queued()), stop.run_until_cancelled(self.scan_regularly()));
+        futures::join!(
+            stop.run_until_cancelled(self.delete_queued()),
+            stop.run_until_cancelled(self.scan_regularly()),
+            stop.run_until_cancelled(self.mark_regularly()),
+        );
+    }
+
+    fn mark_interval(&self) -> Duration {
+        MARK_INTERVAL_MIN.max(self.parts.options.grace / MARKS_PER_GRACE)
+    }
+
+    async fn mark_regularly(&self) {
+        loop {
+            sleep(self.mark_interval()).await;
+            let tiers = self.parts.blobs.known_tiers();
+            if tiers.tiers.is_empty() || !self.parts.blobs.context().is_scanner() {
+                continue;
+            }
+            let remote_tiers = tiers.tiers.iter().filter(|tier| tier.remote().is_some());
+            let renewals: Vec<_> = remote_tiers.map(|tier| self.renew_mark(tier)).collect();
+            join_all(renewals).await;
+        }
+    }
+
+    async fn renew_mark(&self, tier: &TierRecord) {
+        if let Err(error) = self.parts.blobs.renew_mark(tier, self.parts.random.next_u64()).await {
+            tracing::debug!(class = %tier.class, %error, "cannot leave a mark on a remote tier");
+        }
+    }
+
+    /// Returns whether this process may be a copy of a cluster that uses the tier and has not left a mark since.
+    fn awaits_marks(&self, tier: &TierRecord) -> bool {
+        tier.created_ms < self.started_ms && self.parts.clock.now() < self.started_at + 2 * self.mark_interval()
     }
 
     async fn delete_queued(&self) {
@@ -105,7 +148,7 @@ impl TierSweeper {
             let mut left = Vec::new();
             for (tier, blobs) in batch {
                 match self.delete_freed(tier, &blobs).await {
-                    Ok(in_use) => left.extend(in_use),
+                    Ok(waiting) => left.extend(waiting),
                     // The tier was removed.
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
                     Err(error) => {
@@ -136,15 +179,20 @@ impl TierSweeper {
         batch
     }
 
-    /// Deletes freed blobs, and returns those that are still in use.
+    /// Deletes freed blobs, and returns those that have to wait.
     async fn delete_freed(&self, tier: TierId, blobs: &[BlobId]) -> Result<Vec<BlobId>> {
-        let store = self.parts.blobs.open(tier).await?;
+        let tier = self.parts.blobs.tier(tier).await?;
+        if self.awaits_marks(&tier) {
+            return Ok(blobs.to_vec());
+        }
+        self.parts.blobs.check_sole_user(&tier).await?;
+        let store = self.parts.blobs.connect(&tier).await?;
         // A recovery without a majority may have undone a delete.
         let unreferenced = self.unreferenced(blobs.to_vec()).await?;
         let in_use = self.in_use(&unreferenced).await;
         let (kept, unused): (Vec<BlobId>, Vec<BlobId>) =
             unreferenced.into_iter().partition(|blob| is_used(&in_use, blob));
-        delete_all(&store, &unused).await?;
+        delete_blobs(&store, &unused).await?;
         Ok(kept)
     }
 
@@ -173,6 +221,8 @@ impl TierSweeper {
 
     /// Lists the directory of a remote tier, and deletes its orphans.
     pub async fn scan(&self, tier: &TierRecord) -> Result<TierScan> {
+        let may_delete = !self.awaits_marks(tier);
+        self.parts.blobs.check_sole_user(tier).await?;
         let store = self.parts.blobs.connect(tier).await?;
         let known = self.orphans.lock().remove(&tier.id).unwrap_or_default();
         let settle_time = self.parts.options.grace.min(COMMIT_TIME_MAX);
@@ -186,17 +236,16 @@ impl TierSweeper {
             scan.blobs += blobs.len() as u64;
 
             let asked_at = self.parts.clock.now();
-            let (due, early): (Vec<BlobId>, Vec<BlobId>) = self
-                .find_orphans(blobs)
-                .await?
-                .into_iter()
-                .partition(|blob| known.get(blob).is_some_and(|since| *since + settle_time <= asked_at));
+            let (due, early): (Vec<BlobId>, Vec<BlobId>) =
+                self.find_orphans(blobs).await?.into_iter().partition(|blob| {
+                    may_delete && known.get(blob).is_some_and(|since| *since + settle_time <= asked_at)
+                });
             let found_at = self.parts.clock.now();
             scan.waiting += early.len() as u64;
             for blob in early.into_iter().take(BLOBS_MAX.saturating_sub(waiting.len())) {
                 waiting.insert(blob, known.get(&blob).copied().unwrap_or(found_at));
             }
-            let deleted = delete_all(&store, &due).await?;
+            let deleted = delete_blobs(&store, &due).await?;
             scan.blobs -= deleted;
             scan.deleted += deleted;
 
@@ -208,7 +257,9 @@ impl TierSweeper {
         if !waiting.is_empty() {
             self.orphans.lock().insert(tier.id, waiting);
         }
-        scan.deleted += self.abort_uploads(&store).await?;
+        if may_delete {
+            scan.deleted += self.abort_uploads(&store).await?;
+        }
         if scan.deleted > 0 {
             tracing::info!(class = %tier.class, orphans = scan.deleted, "deleted orphans from a remote tier");
         }
@@ -272,43 +323,7 @@ fn is_used(in_use: &InUse, blob: &BlobId) -> bool {
 }
 
 /// Deletes the objects of these blobs, and returns how many the remote has not refused to delete.
-async fn delete_all(tier: &TierStore, blobs: &[BlobId]) -> RemoteResult<u64> {
-    if blobs.is_empty() {
-        return Ok(0);
-    }
-    let is_versioned = match with_retries(|| tier.store.is_versioned()).await {
-        Err(error) if error.kind == RemoteErrorKind::Denied => false,
-        answer => answer?,
-    };
-    let deletes: Vec<_> = blobs.iter().map(|blob| delete_unless_refused(tier, *blob, is_versioned)).collect();
-    let deleted: Vec<bool> = stream::iter(deletes).buffer_unordered(CALLS_MAX).try_collect().await?;
-    Ok(deleted.into_iter().map(u64::from).sum())
-}
-
-/// An object that the remote protects, as with Object Lock, must not keep the others from being deleted.
-async fn delete_unless_refused(tier: &TierStore, blob: BlobId, is_versioned: bool) -> RemoteResult<bool> {
-    match delete(tier, &tier.key(blob), is_versioned).await {
-        Ok(()) => Ok(true),
-        Err(error) if matches!(error.kind, RemoteErrorKind::Denied | RemoteErrorKind::Rejected) => {
-            tracing::warn!(?blob, %error, "a remote tier refuses to delete a blob; a later scan tries again");
-            Ok(false)
-        }
-        Err(error) => Err(error),
-    }
-}
-
-async fn delete(tier: &TierStore, key: &str, is_versioned: bool) -> RemoteResult<()> {
-    if !is_versioned {
-        return with_retries(|| tier.store.delete(key, None)).await;
-    }
-    // A delete marker would hide the bytes from the scan, and keep them.
-    let options = ReadOptions::default();
-    for _ in 0..VERSIONS_MAX {
-        let head = match with_retries(|| tier.store.head(key, &options)).await {
-            Err(error) if error.kind == RemoteErrorKind::NotFound => break,
-            head => head?,
-        };
-        with_retries(|| tier.store.delete(key, Some(head.version.as_deref().unwrap_or("null")))).await?;
-    }
-    Ok(())
+async fn delete_blobs(tier: &TierStore, blobs: &[BlobId]) -> RemoteResult<u64> {
+    let keys: Vec<String> = blobs.iter().map(|blob| tier.key(*blob)).collect();
+    tier.delete_all(&keys).await
 }

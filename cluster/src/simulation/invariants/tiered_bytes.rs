@@ -36,7 +36,7 @@ pub fn unsettled(world: &World) -> Option<String> {
             }
         }
     }
-    let objects: BTreeSet<String> = world.remote().objects().into_keys().collect();
+    let objects: BTreeSet<String> = world.remote().objects_without_marks().into_keys().collect();
     if let Some(missing) = referenced.difference(&objects).next() {
         return Some(format!("the remote lacks {missing}"));
     }

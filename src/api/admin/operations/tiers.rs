@@ -24,7 +24,13 @@ pub fn subject() -> Subject {
     Subject {
         name: "Tiers",
         description: "A tier is the location of a storage class: a remote, or some of the cluster's disks.",
-        routes: vec![routes!(list_tiers), routes!(set_tier, remove_tier), routes!(drain_tier), routes!(scan_tier)],
+        routes: vec![
+            routes!(list_tiers),
+            routes!(set_tier, remove_tier),
+            routes!(drain_tier),
+            routes!(scan_tier),
+            routes!(claim_tier),
+        ],
     }
 }
 
@@ -97,6 +103,20 @@ pub async fn remove_tier(
 pub async fn scan_tier(State(api): State<AdminApi>, Path(class): Path<String>) -> Result<Json<TierScan>> {
     let scan = api.services.tiers.scan(parse_class(&class).map_err(AdminError::invalid)?).await?;
     Ok(Json(TierScan { blobs: scan.blobs, deleted: scan.deleted, waiting: scan.waiting, strangers: scan.strangers }))
+}
+
+/// Claim a remote tier
+///
+/// A cluster deletes nothing from a tier that a copy of its disks has used. This request declares that the copy is gone
+/// for good. The objects that only the copy has written are then deleted as orphans.
+#[utoipa::path(
+    post, path = "/tiers/{class}/claim",
+    params(("class" = String, Path, description = "The storage class.")), responses((status = 200, body = TierInfo)),
+)]
+pub async fn claim_tier(State(api): State<AdminApi>, Path(class): Path<String>) -> Result<Json<TierInfo>> {
+    let class = parse_class(&class).map_err(AdminError::invalid)?;
+    api.services.tiers.claim(class).await?;
+    tier_info(&api, class).await
 }
 
 async fn tier_info(api: &AdminApi, class: StorageClass) -> Result<Json<TierInfo>> {
