@@ -18,10 +18,11 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::remote::{ListOptions, ReadOptions, RemoteErrorKind, RemoteId};
 
 use super::lookup::probe_key;
-use super::{SourceService, SourcedBucket, unavailable};
+use super::{SourceService, SourcedBucket, unavailable, with_retries};
 use crate::error::{Error, Result};
 use crate::external::{BucketSpace, ListedBody};
 use crate::name::BucketName;
+use crate::remotes::OnFailure;
 use crate::{CredentialCheck, fresh};
 
 /// How long the request that ends a source looks for objects that were written there since the last pass. The marks get
@@ -30,6 +31,7 @@ const ENDING_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a change of a job is tried while the job itself writes its progress.
 const ATTEMPTS_MAX: usize = 10;
 const PAGE_BODIES: usize = 1000;
+const OTHER_SOURCE: &str = "the bucket has another source: end that one first";
 
 #[derive(Clone, Debug)]
 pub struct NewSource {
@@ -37,6 +39,8 @@ pub struct NewSource {
     pub is_paused: bool,
     /// Whether to refuse a bucket whose source has ended.
     pub is_first_only: bool,
+    /// With `Warn`, the remote is not tested, and the job reports its failures.
+    pub on_failure: OnFailure,
 }
 
 #[derive(Clone, Debug)]
@@ -104,16 +108,16 @@ impl SourceService {
         let (home, record) = self.home_of(name).await?;
         let source = match record.source {
             Some(source) if source.remote == remote => source,
-            Some(_) => return Err(conflict("the bucket has another source: end that one first")),
+            Some(_) => return Err(conflict(OTHER_SOURCE)),
             None if name.is_drive() => return Err(Error::Refused(Refusal::WrongBucketKind)),
             None if record.has_had_source && new.is_first_only => {
                 return Err(conflict("the source of the bucket has ended; a new one would bring back deleted objects"));
             }
-            None => self.begin(check, home, name, remote).await?,
+            None => self.begin(check, home, name, remote, new.on_failure).await?,
         };
         check.repeat_if_stale().await?;
         self.update_job(home, |job| {
-            let mut job = job.unwrap_or_else(|| self.new_job(home, name, source));
+            let mut job = job.filter(|job| job.source == source.id).unwrap_or_else(|| self.new_job(home, name, source));
             job.is_paused = new.is_paused;
             if !new.is_paused {
                 reopen(&mut job);
@@ -129,28 +133,46 @@ impl SourceService {
         home: BucketSpace,
         name: &BucketName,
         remote: RemoteId,
+        on_failure: OnFailure,
     ) -> Result<BucketSource> {
-        if let Some(earlier) = self.job(home).await? {
+        let is_tested = on_failure == OnFailure::Refuse;
+        let proposed = BucketSource { id: SourceId(fresh::random()), remote, is_complete: false };
+        if is_tested {
+            let first_page = ListOptions { limit: Some(1), ..ListOptions::default() };
+            let listed = self.list_source(remote, &first_page).await;
+            listed.map_err(|error| conflict(format!("cannot list the remote: {error}")))?;
+            if self.denies_probe(proposed).await {
+                return Err(conflict("the key of the remote may not read objects"));
+            }
+        }
+        if let Some(earlier) = self.job(home).await?.filter(|job| job.progress.phase == SourcePhase::Ending) {
             self.finish_ending(&earlier).await?;
         }
-        let first_page = ListOptions { limit: Some(1), ..ListOptions::default() };
-        let listed = self.list_source(remote, &first_page).await;
-        listed.map_err(|error| conflict(format!("cannot list the remote: {error}")))?;
-
-        let source = BucketSource { id: SourceId(fresh::random()), remote, is_complete: false };
-        let job = self.new_job(home, name, source);
-        self.replace_job(None, Some(job.clone())).await?;
-        self.set_source(check, home, SetSource { expected: None, source: Some(source) }).await?;
-        // The bucket itself refuses this key. Each of its misses would otherwise ask it again.
-        let key = probe_key(source.id);
-        let options = ReadOptions::default();
-        if let Ok(store) = self.remotes.open(remote).await
-            && store.head(&key, &options).await.is_err_and(|error| error.kind == RemoteErrorKind::Denied)
-        {
+        // Machines that apply the same setup at once agree on the job of the first.
+        self.update_job(home, |stored| stored.or_else(|| Some(self.new_job(home, name, proposed)))).await?;
+        let job = self.job(home).await?.filter(|job| job.remote == remote && job.progress.phase != SourcePhase::Ending);
+        let job = job.ok_or_else(|| conflict("another source is being set or ended; try again in a minute"))?;
+        let source = BucketSource { id: job.source, ..proposed };
+        match self.set_source(check, home, SetSource { expected: None, source: Some(source) }).await {
+            Err(Error::Refused(Refusal::PreconditionFailed)) => {
+                let current = self.home_record(home).await?.and_then(|record| record.source);
+                return current.filter(|current| current.id == source.id).ok_or_else(|| conflict(OTHER_SOURCE));
+            }
+            set => set?,
+        }
+        // Only the bucket itself has begun to refuse the probe. Each of its misses would ask it again.
+        if is_tested && self.denies_probe(source).await {
             self.finish_ending(&job).await?;
-            return Err(conflict("the remote is this very bucket, or its key may not read objects"));
+            return Err(conflict("the remote is this very bucket"));
         }
         Ok(source)
+    }
+
+    async fn denies_probe(&self, source: BucketSource) -> bool {
+        let Ok(store) = self.remotes.open(source.remote).await else { return false };
+        let key = probe_key(source.id);
+        let options = ReadOptions::default();
+        with_retries(|| store.head(&key, &options)).await.is_err_and(|error| error.kind == RemoteErrorKind::Denied)
     }
 
     fn new_job(&self, home: BucketSpace, name: &BucketName, source: BucketSource) -> SourceJob {

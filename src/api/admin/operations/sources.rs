@@ -4,6 +4,7 @@ use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
+use onggi_services::remotes::OnFailure;
 use onggi_services::sources::{NewSource, SourcePhase, SourceStatus};
 use onggi_services::{BucketName, Principal};
 use onggi_web_middleware::routes;
@@ -56,7 +57,7 @@ pub async fn set_source(
 ) -> Result<Json<BucketSource>> {
     let SetSource { remote, paused, first_only } = wire::parse(&body)?;
     let name = BucketName::parse(&bucket)?;
-    let new = NewSource { remote, is_paused: paused, is_first_only: first_only };
+    let new = NewSource { remote, is_paused: paused, is_first_only: first_only, on_failure: OnFailure::Refuse };
     Box::pin(api.services.sources.set(&admin.credential_check, &name, new)).await?;
     describe(&api, &name).await
 }

@@ -146,10 +146,6 @@ impl Run<'_> {
         self.admin.is_none()
     }
 
-    pub fn is_at_startup(&self) -> bool {
-        self.admin.is_none()
-    }
-
     /// Returns whether this is a dry run, and the document declares the remote.
     pub fn will_add_remote(&self, name: &str) -> bool {
         self.is_dry && self.document.remotes.iter().any(|remote| remote.name == name)

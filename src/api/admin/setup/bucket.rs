@@ -16,6 +16,7 @@ use onggi_s3::error::S3Error;
 use onggi_s3::object::tagging::check_bucket_tags;
 use onggi_s3::object_lock;
 use onggi_services::access::policy::Policy;
+use onggi_services::remotes::OnFailure;
 use onggi_services::sources::NewSource;
 use onggi_services::{BucketName, Principal};
 use onggi_types::format::Level;
@@ -180,7 +181,8 @@ impl Bucket {
             let current = sources.status(name).await?;
             ensure!(current.is_none_or(|current| current.remote == *remote), "the bucket has another source");
         } else if run.record_change(format!("make remote {remote} the source of bucket {name}")) {
-            let new = NewSource { remote: remote.clone(), is_paused: false, is_first_only: true };
+            let on_failure = if run.is_at_startup() { OnFailure::Warn } else { OnFailure::Refuse };
+            let new = NewSource { remote: remote.clone(), is_paused: false, is_first_only: true, on_failure };
             sources.set(&run.credential_check(), name, new).await?;
         }
         Ok(())
