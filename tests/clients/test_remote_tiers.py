@@ -68,6 +68,11 @@ def new_tier(stack, tmp_path, other_store):
     return set_tier
 
 
+def is_for_blob(request, method):
+    """Leaves out the requests for parts, for listings, and for the marks that a cluster keeps writing."""
+    return request.method == method and not request.query and "-marks/" not in request.key
+
+
 def identity(here, key):
     head = here.head(key)
     return [head.get(name) for name in ["ETag", "LastModified", "VersionId", "ObjectLockMode", "ObjectLockRetainUntilDate", *HEADERS]]
@@ -96,7 +101,7 @@ def test_objects_go_to_the_tier_and_come_back_despite_faults_and_a_crash(new_tie
 
     proxy.fail_randomly(0.15, (*UNRELIABLE, Fault.LATE, Fault.REPEAT, Fault.FLIP_REQUEST))
     tier.transition(here)
-    wait_until("something was sent", lambda: len(tier.remote.changes()) >= 5)
+    wait_until("something was sent", lambda: sum(is_for_blob(request, "PUT") for request in proxy.requests) >= 5)
     tier.server.restart()
     wait_until("all have the class", lambda: all(here.head(key).get("StorageClass") == COLD for key in moving))
     assert patiently(lambda: here.get("parts", Range="bytes=5000000-5999999")) == bodies["parts"][5_000_000:6_000_000]
@@ -173,8 +178,8 @@ def test_a_crash_at_any_step_leaves_no_loss_and_no_orphan(new_tier):
     tiers = [new_tier(store) for store in STORES]
     steps = {
         "part": (17 * MIB, lambda request: "partNumber" in request.query),
-        "put": (MIB, lambda request: request.method == "PUT" and "partNumber" not in request.query),
-        "read back": (MIB, lambda request: request.method == "GET" and not request.query),
+        "put": (MIB, lambda request: is_for_blob(request, "PUT")),
+        "read back": (MIB, lambda request: is_for_blob(request, "GET")),
     }
 
     def crash_at_each_step(tier):
@@ -186,7 +191,7 @@ def test_a_crash_at_any_step_leaves_no_loss_and_no_orphan(new_tier):
             tier.server.restart()
             proxy.heal()
             wait_until("the object has moved", lambda count=count: tier.status()["blobs"] == count)
-        hit = proxy.fail_next(Fault.HOLD_BEFORE, lambda request: request.method == "DELETE" and not request.query)
+        hit = proxy.fail_next(Fault.HOLD_BEFORE, lambda request: is_for_blob(request, "DELETE"))
         here.delete("put")
         wait_until("a delete is on its way", hit.copy)
         tier.server.process.kill()
@@ -208,9 +213,9 @@ def test_wrong_bytes_of_the_tier_never_reach_a_client(new_tier):
     body = payload(MIB)
 
     # The local bytes stay as long as the copy cannot be verified.
-    proxy.rule = lambda request: Fault.FLIP_RESPONSE if request.method == "GET" and not request.query else None
+    proxy.rule = lambda request: Fault.FLIP_RESPONSE if is_for_blob(request, "GET") else None
     here.put("k", body, StorageClass=COLD)
-    wait_until("a second copy was sent", lambda: sum(request.method == "PUT" for request in proxy.requests) >= 2)
+    wait_until("a second copy was sent", lambda: sum(is_for_blob(request, "PUT") for request in proxy.requests) >= 2)
     assert (tier.status()["blobs"], here.get("k")) == (0, body)
     proxy.heal()
     tier.wait_for_blobs(1)
@@ -225,8 +230,6 @@ def test_wrong_bytes_of_the_tier_never_reach_a_client(new_tier):
     assert status_of(lambda: here.get("k")) >= 500
     there.put(name, stored)
     assert here.get("k") == body
-    # The server has reported the damage, which would otherwise fail the test when it stops.
-    tier.server.log.write_text("")
 
 
 def test_encrypted_objects_stay_encrypted_and_can_be_copied_and_restored(new_tier):
