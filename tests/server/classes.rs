@@ -137,7 +137,7 @@ async fn a_restored_copy_expires_but_is_not_given_up_for_blobs_that_the_tier_has
     let backup = folder.path().join("backup");
     store.node.admin_ok(&["backup", "create", backup.to_str().unwrap()]);
     let node = Node::start(&[]);
-    node.admin_ok(&["backup", "restore", backup.to_str().unwrap()]);
+    node.admin_ok(&["backup", "restore", "--without-master-key", backup.to_str().unwrap()]);
     let restored = Store { client: node.s3_client(), node };
     restored.check("k", &body).await;
     restored.client.delete_object().bucket(BUCKET).key("k").send().await.unwrap();
