@@ -21,7 +21,7 @@ from faulty_proxy import Request
 from install import Clients, default_root
 from other_stores import STORES, run_store
 from payload import KIB, MIB
-from remotes import BINARY, Place, Remote, admin
+from remotes import BINARY, ON_LOOPBACK, Place, Remote, admin
 from server import Server
 
 SIZES = {"16 KiB": 16 * KIB, "16 MiB": 16 * MIB}
@@ -50,7 +50,7 @@ def measure(label: str, size: int, arguments: argparse.Namespace) -> str:
     count = max(1, round(arguments.seconds * bits_per_second / 8 / size))
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        server = Server.start(BINARY.resolve(), folder, tls=False)
+        server = Server.start(BINARY.resolve(), folder, tls=False, settings=[ON_LOOPBACK])
         stack.callback(server.stop)
         remote = Remote.add(stack, server, stack.enter_context(run_store(arguments.store, folder / "store")))
         here = Place.create(server.endpoint)

@@ -24,6 +24,8 @@ from payload import AWKWARD_KEYS, KIB, MIB, PART_BYTES_MIN, payload
 
 BINARY = Path(os.environ.get("ONGGI_BIN", ""))
 SEED = int(os.environ.get("ONGGI_TEST_SEED", "1"))
+# The proxies are on this machine.
+ON_LOOPBACK = "remotes.allowed_networks=127.0.0.1/32"
 PREFIX = "of onggi/"
 IN_PARTS = TransferConfig(multipart_threshold=PART_BYTES_MIN, multipart_chunksize=PART_BYTES_MIN)
 # Keys that all three stores keep as they are, and that rclone takes for files.

@@ -10,7 +10,7 @@ import pytest
 from faulty_proxy import UNRELIABLE, Fault
 from other_stores import STORES
 from payload import MIB, payload
-from remotes import HEADERS, PREFIX, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
+from remotes import HEADERS, ON_LOOPBACK, PREFIX, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
 from server import Server
 from test_named_keys import start
 from test_replication import wait_until
@@ -42,7 +42,7 @@ class Mirror:
 
 @pytest.fixture
 def new_mirror(stack, tmp_path, other_store):
-    server = start(stack, tmp_path / "onggi")
+    server = start(stack, tmp_path / "onggi", ON_LOOPBACK)
     return lambda store: Mirror(server, Place.create(server.endpoint), Remote.add(stack, server, other_store(store)))
 
 

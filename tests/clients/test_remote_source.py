@@ -10,7 +10,19 @@ from botocore.exceptions import BotoCoreError, ClientError
 from faulty_proxy import Fault
 from other_stores import STORES
 from payload import KIB, MIB, payload
-from remotes import HEADERS, NEIGHBOURS, PREFIX, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
+from remotes import (
+    HEADERS,
+    NEIGHBOURS,
+    ON_LOOPBACK,
+    PREFIX,
+    Place,
+    Remote,
+    admin,
+    assert_secret_is_nowhere,
+    rclone_check,
+    sample_bodies,
+    try_admin,
+)
 from server import Server
 from test_iam import code_of
 from test_named_keys import start
@@ -41,7 +53,7 @@ class Move:
 
 @pytest.fixture
 def new_move(stack, tmp_path, other_store):
-    server = start(stack, tmp_path / "onggi")
+    server = start(stack, tmp_path / "onggi", ON_LOOPBACK)
     return lambda store: Move(server, Place.create(server.endpoint), Remote.add(stack, server, other_store(store)))
 
 

@@ -11,7 +11,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from faulty_proxy import UNRELIABLE, Fault
 from other_stores import STORES
 from payload import KIB, MIB, payload
-from remotes import HEADERS, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
+from remotes import HEADERS, ON_LOOPBACK, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
 from server import Server
 from test_backup import backup, successor
 from test_encryption import KEY, sse_c
@@ -23,7 +23,7 @@ from test_replication import wait_until
 
 COLD = "GLACIER_IR"
 INLINE_BYTES_MAX = 32 * KIB
-SETTINGS = ["storage.sweep_grace=6s", "storage.sweep_interval=2s", "s3.lifecycle_day=2s"]
+SETTINGS = [ON_LOOPBACK, "storage.sweep_grace=6s", "storage.sweep_interval=2s", "s3.lifecycle_day=2s"]
 # Compression cannot hide it, because the bytes around it are random.
 CANARY = payload(64, seed=66)
 SECRET = payload(200 * KIB, 1) + CANARY + payload(200 * KIB, 2)
