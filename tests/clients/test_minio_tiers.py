@@ -1,6 +1,7 @@
 """MinIO's tiers: the takeover and the import of what a real MinIO has transitioned, and `mc ilm tier`."""
 
 import io
+import json
 import os
 import shutil
 import subprocess
@@ -104,14 +105,14 @@ def test_a_takeover_keeps_transitioned_objects_and_never_changes_minios_copies(t
     with transitioned(disks, start, tmp_path, tier, OBJECTS) as (old, mc):
         mc("ilm", "restore", "--days", "2", "m/jars/cold/restored")
         served, listed = contents(old, "jars"), classes(old)
-        rules = old.get_bucket_lifecycle_configuration(Bucket="jars")["Rules"]
+        rules = json.loads(mc("ilm", "rule", "export", "m/jars"))
     of_minio = tier.objects(of_onggi=False)
 
     tier.proxy.go_down()
     with paused:
         new = paused.endpoint.boto3()
         assert classes(new) == listed
-        assert new.get_bucket_lifecycle_configuration(Bucket="jars")["Rules"] == rules
+        assert json.loads(paused.mc("ilm", "rule", "export", "s/jars")) == rules
         refused = failure(paused, "jars", "cold/plain")
         assert refused["ResponseMetadata"]["HTTPStatusCode"] == 503 and "127.0.0.1" not in refused["Error"]["Message"]
         assert body_of(new, "cold/restored") == OBJECTS["cold/restored"][0]
@@ -186,7 +187,7 @@ def test_an_import_from_directories_reads_the_tiers(tmp_path, tier):
 
 
 def test_mc_manages_tiers_and_transitions_and_restores(tmp_path, tier):
-    with MinioStart(tmp_path) as start:
+    with MinioStart(tmp_path, ONGGI_REMOTES_ALLOWED_NETWORKS="127.0.0.0/8") as start:
         s3 = start.endpoint.boto3()
 
         def refusal(*arguments):

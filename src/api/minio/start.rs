@@ -266,6 +266,9 @@ impl Start {
         if let Some(takeover) = &mut setup.takeover {
             takeover.inherited = inherited;
             takeover.authority.clone_from(&setup.authority);
+            if takeover.has_loopback_tier {
+                settings.set("MinIO's tiers", "remotes.allowed_networks", "127.0.0.0/8,::1/128");
+            }
         }
         setup.buckets.extend(match setup.takeover.as_ref().filter(|takeover| !takeover.is_idle()) {
             Some(takeover) => takeover.exclude_minio_folders(buckets_from_folders(&directories[0], &mut Vec::new())),

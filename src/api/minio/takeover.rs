@@ -96,6 +96,7 @@ pub struct Takeover {
     pub inherited: Vec<String>,
     /// The certificate authorities that MinIO trusted, in PEM.
     pub authority: Option<String>,
+    pub has_loopback_tier: bool,
     directories: Vec<PathBuf>,
     /// MinIO's data. It is `None` if an earlier start has completed the takeover, and in a list of hosts.
     data: Option<MinioData>,
@@ -223,12 +224,15 @@ impl Takeover {
         let source = MinioSource::new(directories, host_disks, secrets, first_trace);
         let old_record = record.as_ref().filter(|record| !record.defers_bodies && record.done.failed > 0);
         let report_of_gaps = old_record.map(|record| record.report.clone()).filter(|report| names_a_version(report));
+        let has_loopback_tier = record.as_ref().is_some_and(|record| record.has_loopback_tier)
+            || data.as_ref().is_some_and(tiers::has_one_on_loopback);
         let state = Arc::new(Mutex::new(State { record, done }));
         let link = host_list.as_ref().map(|host_list| host_list.link.clone());
         Self {
             recorder: Recorder::new(directories, state.clone(), link),
             inherited: Vec::new(),
             authority: None,
+            has_loopback_tier,
             directories: directories.to_vec(),
             data,
             host_list,
@@ -459,6 +463,7 @@ impl Takeover {
             }
             record.bodies = bodies;
             record.tiers = tiers;
+            record.has_loopback_tier = self.has_loopback_tier;
             record.cluster = Some(services.regions.cluster_id());
         })
     }

@@ -15,7 +15,7 @@ let node, other, browser, root, page
 
 before(async () => {
   browser = await Browser.start()
-  node = await Node.start()
+  node = await Node.start({ settings: ['remotes.allowed_networks=127.0.0.0/8'] })
   other = await Node.start()
   for (const path of ['/cold', '/copy', '/old', '/old/first']) assert.equal(await s3(other.s3, keys, 'PUT', path), 200)
   assert.equal(await s3(node.s3, keys, 'PUT', '/jars'), 200)

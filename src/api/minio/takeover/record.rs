@@ -84,6 +84,9 @@ pub struct Record {
     /// MinIO's tiers that have become remotes.
     #[serde(default)]
     pub tiers: BTreeSet<String>,
+    /// Whether one of them is on loopback, which every later start must then allow for remotes.
+    #[serde(default)]
+    pub has_loopback_tier: bool,
 }
 
 /// The bodies that only MinIO's files have.

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
+use http::Uri;
 use onggi_cluster::metadata::object::StorageClass;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::remote::{ReadOptions, RemoteError, RemoteErrorKind, RemoteStore, RemoteStream};
@@ -94,6 +96,15 @@ async fn create(services: &Services, name: &str, new: NewRemote, run: &Run) -> R
     let Some(class) = StorageClass::parse(name) else { return Ok(false) };
     set_tier(services, class).await?;
     Ok(true)
+}
+
+/// Returns whether MinIO has a tier at a loopback address. This function blocks.
+pub(super) fn has_one_on_loopback(data: &MinioData) -> bool {
+    let is_loopback = |host: &str| {
+        host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    };
+    let buckets = data.tiers().unwrap_or_default().into_iter().filter_map(|tier| tier.bucket.ok());
+    buckets.filter_map(|bucket| bucket.endpoint.parse::<Uri>().ok()).any(|uri| uri.host().is_some_and(is_loopback))
 }
 
 impl TierRemotes {
