@@ -40,6 +40,7 @@ const OPEN: &[Operation] = &[
     Operation::AbortMultipartUpload,
     Operation::DeleteObject,
     Operation::DeleteObjects,
+    Operation::RestoreObject,
 ];
 
 async fn open_to_all(client: &Client) {

@@ -69,8 +69,8 @@ fn a_root_may_have_another_name_but_not_that_of_another_document() {
         assert_eq!(answer(&format!("<{name}><Part/></{name}>"), "CompleteMultipartUpload"), Ok(()));
     }
     assert_eq!(answer("<ObjectLockLegalHold><Status/></ObjectLockLegalHold>", "LegalHold"), Ok(()));
-    let moving = "<BucketLifecycleConfiguration><Rule><Transition/></Rule></BucketLifecycleConfiguration>";
-    assert_eq!(answer(moving, "LifecycleConfiguration"), Err(ErrorCode::NotImplemented));
+    let unknown = "<BucketLifecycleConfiguration><Rule><Compression/></Rule></BucketLifecycleConfiguration>";
+    assert_eq!(answer(unknown, "LifecycleConfiguration"), Err(ErrorCode::NotImplemented));
     assert_eq!(answer("<Tagging/>", "NotificationConfiguration"), Err(ErrorCode::MalformedXML));
     assert_eq!(answer("<Rule><ID/></Rule>", "LifecycleConfiguration"), Err(ErrorCode::MalformedXML));
 }
