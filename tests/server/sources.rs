@@ -168,7 +168,7 @@ async fn objects_are_served_from_the_source_and_kept() {
         assert!(body == large);
     }
     new.s3.copy_object().bucket(BUCKET).key("copy").copy_source("jars/copied").send().await.unwrap();
-    new.s3.rename_object().bucket(BUCKET).key("moved").rename_source("jars/renamed").send().await.unwrap();
+    new.s3.rename_object().bucket(BUCKET).key("moved").rename_source("renamed").send().await.unwrap();
     assert_eq!(new.status(Method::GET, "/renamed").await, StatusCode::NOT_FOUND);
     assert_eq!(new.status(Method::GET, "/nowhere").await, StatusCode::NOT_FOUND);
     assert_eq!(old.list(None, 100).await, ["copied", "kiln", "large", "renamed", "unread"]);
