@@ -143,6 +143,7 @@ fn measure_cluster(bed: &mut Bed) {
         crate::remote::remote(view, crate::remote::RemoteId(1));
         crate::remote::remote_by_name(view, "far");
         crate::remote::remotes(view);
+        replication::mirror::mirror_of(view, crate::remote::RemoteId(1));
         crate::remote::uses(view, crate::remote::RemoteId(1), PAGE);
         notification::query::notification_targets(view);
         notification::query::notification_target(view, TARGET);
@@ -255,6 +256,10 @@ fn measure_buckets(bed: &mut Bed) {
         replication::query::dead_letters(view, main, DESTINATION, PAGE);
         replication::query::resync(view, main, DESTINATION);
         replication::query::marks(view, main);
+        replication::mirror::wanted(view, main, &replication::ReplicationRecord::default(), DESTINATION, &row.key);
+        replication::mirror::checks(view, main, DESTINATION, None, PAGE);
+        replication::mirror::uploads(view, main, DESTINATION, PAGE);
+        replication::mirror::destinations_with_records(view, main);
         Source::read(view, owner, MAIN, &row);
         source::parts(view, owner, &Content::Empty);
         object::external::query::body(view, owner, &any());
