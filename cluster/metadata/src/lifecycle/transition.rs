@@ -172,13 +172,15 @@ mod samples {
         fn samples() -> Vec<Self> {
             let filters = LifecycleFilter::samples();
             let expirations = Option::<Expiration>::samples();
+            let noncurrent = Option::<NoncurrentExpiration>::samples();
+            let upload_days = Option::<u32>::samples();
             let rule = |at: usize| Self {
                 id: String::samples().remove(0),
                 enabled: at.is_multiple_of(2),
                 filter: filters[at % filters.len()].clone(),
                 expiration: expirations[at % expirations.len()],
-                noncurrent: Option::<NoncurrentExpiration>::samples()[0],
-                upload_days: Option::<u32>::samples()[0],
+                noncurrent: noncurrent[at % noncurrent.len()],
+                upload_days: upload_days[at % upload_days.len()],
                 transitions: if at < 2 { Vec::new() } else { Transition::samples() },
             };
             (0..filters.len().max(expirations.len())).map(rule).collect()
