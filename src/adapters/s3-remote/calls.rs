@@ -95,8 +95,8 @@ impl Client {
     async fn open_uploads(&self, prefix: &str) -> RemoteResult<Vec<RemoteUpload>> {
         let mut uploads: Vec<RemoteUpload> = Vec::new();
         for _ in 0..UPLOAD_PAGES_MAX {
-            let mut call = self.bucket(Method::GET).query("uploads", "").query("encoding-type", "url");
-            call = call.query("prefix", &self.full_key(prefix));
+            // The keys are not requested in encoded form, because SeaweedFS would only claim to encode them.
+            let mut call = self.bucket(Method::GET).query("uploads", "").query("prefix", &self.full_key(prefix));
             if let Some(last) = uploads.last() {
                 call = call.query("key-marker", &self.full_key(&last.key)).query("upload-id-marker", &last.id);
             }

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, USER_AGENT};
-use http::{HeaderValue, Method, Request, Response};
+use http::{HeaderName, HeaderValue, Method, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -215,6 +215,9 @@ impl Client {
             Payload::Upload(upload) => (upload.bytes, self.upload_body(upload, progress).await?, None),
         };
         let mut head = Request::builder().method(method).uri(format!("{}{path}", self.settings.endpoint));
+        // Garage does not join repeated spaces when it checks a signature, and only Amazon's headers must be signed.
+        let (unsigned, headers): (Vec<_>, Vec<_>) =
+            headers.into_iter().partition(|(name, value)| value.contains("  ") && !name.starts_with("x-amz-"));
         for (name, value) in headers {
             head = head.header(name, value.into_bytes());
         }
@@ -226,6 +229,11 @@ impl Client {
         let region = self.demanded_region.lock().clone().unwrap_or_else(|| self.settings.region.clone());
         let signed = document.as_deref().map_or(SignableBody::UnsignedPayload, SignableBody::Bytes);
         sign_request(&mut request, &self.keys, ("s3", &region), signed).map_err(|error| invalid(error.to_string()))?;
+        for (name, value) in unsigned {
+            let name = HeaderName::try_from(name).map_err(|error| invalid(error.to_string()))?;
+            let value = HeaderValue::try_from(value.into_bytes()).map_err(|error| invalid(error.to_string()))?;
+            request.headers_mut().insert(name, value);
+        }
         // Proxies change these headers, so they are not signed.
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         request

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::response::Parts;
 use http::{HeaderMap, StatusCode};
 use onggi_cluster::metadata::object::lock::{ObjectLock, Retention, RetentionMode};
@@ -65,7 +67,13 @@ pub fn for_object(options: &PutOptions) -> Pairs {
         headers.push((name.to_owned(), value));
     }
     for (name, value) in &stored.user_metadata {
-        headers.push((format!("{METADATA_PREFIX}{name}"), encoded_word::encode(value).into()));
+        // Stores do not agree on the signature of repeated spaces.
+        let value = if value.contains("  ") {
+            format!("=?UTF-8?B?{}?=", STANDARD.encode(value))
+        } else {
+            encoded_word::encode(value).into()
+        };
+        headers.push((format!("{METADATA_PREFIX}{name}"), value));
     }
     if !options.tags.is_empty() {
         let tags: Vec<_> =

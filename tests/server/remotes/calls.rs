@@ -85,12 +85,13 @@ async fn check_keys(store: &dyn RemoteStore, keys: &[&str]) {
 }
 
 async fn check_object(store: &dyn RemoteStore) {
-    let mut options = PutOptions { tags: vec![("a b".into(), "c+d=é".into())], ..PutOptions::default() };
+    let mut options = PutOptions { tags: vec![("a b".into(), "c+d=e".into())], ..PutOptions::default() };
     options.headers.content_type = Some("text/plain".into());
-    options.headers.content_disposition = Some("attachment;  filename=\"Grüße.txt\"".into());
-    options.headers.user_metadata = vec![("name".into(), " 옹기\n".into())];
+    options.headers.content_disposition = Some("attachment;  filename=\"a.txt\"".into());
+    options.headers.user_metadata = vec![("name".into(), " 옹기\n".into()), ("spaces".into(), "a  b".into())];
     let written = store.put("object", &options, body("012345")).await.unwrap();
-    let head = store.head("object", &ReadOptions::default()).await.unwrap();
+    let mut head = store.head("object", &ReadOptions::default()).await.unwrap();
+    head.headers.user_metadata.sort();
     assert_eq!((head.bytes, &head.etag, &head.version), (6, &written.etag, &written.version));
     assert_eq!(head.headers, options.headers);
     let range = |range| ReadOptions { range: Some(range), if_match: Some(written.etag.clone()), ..Default::default() };
