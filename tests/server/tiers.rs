@@ -115,6 +115,9 @@ async fn a_backup_has_the_bytes_of_a_tier_and_its_restore_leaves_the_tier_alone(
     .await;
     assert_eq!(remote_keys(&remote).await, keys);
 
+    // The backup would keep the blobs for a minute more.
+    assert!(node.terminate().success());
+    let node = Node::start_in(&directory.path().join("live"), &FLAGS);
     assert_refused(&node, &["tier", "remove", "COLD"], "onggi admin tier drain COLD");
     node.admin_ok(&["tier", "drain", "COLD"]);
     assert_eq!(node.admin_json(&["apply", &path("setup.toml")])["changes"], json!([]));

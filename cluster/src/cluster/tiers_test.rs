@@ -1,5 +1,6 @@
 //! Tests a cluster of one node whose tier is a remote in memory.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +9,13 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::{Instant, sleep};
 
-use super::{Cluster, ClusterOptions};
+use super::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::backup::Backups;
 use crate::client::Route;
 use crate::data::testing::test_nodes::body;
 use crate::data::{BlobCopy, BlobWriter, CompressionMode, DataKey, EncryptionOptions, TierScan};
 use crate::error::{ErrorKind, Result};
-use crate::id::{BlobId, BucketId, OwnerKey, UserId};
+use crate::id::{BlobId, BucketId, ClusterId, NodeId, OwnerKey, UserId};
 use crate::losses::Losses;
 use crate::metadata::command::Change;
 use crate::metadata::notification::EventKind;
@@ -23,16 +24,22 @@ use crate::metadata::object::{self, Content, VersionKind, VersionOptions};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::remote::RemoteChange;
+use crate::metadata::secret_box::{MasterKey, SecretBox};
 use crate::metadata::storage_class::StorageClass;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::tier::{TierChange, TierId, TierLocation, TierRecord};
 use crate::metadata::view::MetadataView;
+use crate::peer::AddressBook;
+use crate::peer::authority::Authority;
+use crate::peer::memory::{Network, NetworkOptions};
 use crate::remote::memory::{Faults, MemoryRemote, add_remote};
-use crate::testing::{TestEngine, initialize, put_object};
+use crate::testing::{TestEngine, initialize, new_node, put_object};
 use crate::tiers::{TierStatus, Tiers};
 
 const COLD: StorageClass = StorageClass::GLACIER;
-const GRACE: Duration = Duration::from_millis(300);
+const CLUSTER: ClusterId = [7; 16];
+const KEY: MasterKey = MasterKey([7; 32]);
+const GRACE: Duration = Duration::from_secs(1);
 /// A process with this grace period neither scans nor marks its tier during a test.
 const LONG_GRACE: Duration = Duration::from_secs(3600);
 /// Long enough for a freed blob to be deleted if nothing keeps it.
@@ -74,11 +81,15 @@ impl Store {
         let engine = TestEngine::new();
         let cluster = Self::run(&engine, grace).await;
         initialize(&cluster).await;
+        let authority = Authority::create(CLUSTER, 1_790_000_000_000).unwrap().seal(&SecretBox::new(&KEY.0)).unwrap();
+        cluster.membership().unwrap().bootstrap(new_node(NodeId::FOUNDER), &authority).await.unwrap();
+        let metadata = cluster.metadata();
+        until("tiers are possible", async || metadata.has_reached_level(SystemChange::TIERS_LEVEL).await).await;
         let created = cluster.metadata().create_bucket(UserId::ROOT, "bucket".to_owned(), String::new()).await.unwrap();
         let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
         let store = Self { cluster, remote: MemoryRemote::new(1), bucket, engine };
         let remote = add_remote(&store.cluster.metadata(), "far", &store.remote).await;
-        let location = TierLocation::Remote { remote, cluster: [7; 16] };
+        let location = TierLocation::Remote { remote, cluster: CLUSTER };
         assert_eq!(store.change(TierChange::SetTier { class: COLD, location }).await, Outcome::Done);
         store
     }
@@ -88,11 +99,22 @@ impl Store {
             groups: 1,
             spread_buckets: crate::SpreadBuckets::Never,
             compression: CompressionMode::All,
-            encryption: Some(EncryptionOptions { key: DataKey::derive(&[7; 32]), encrypts_all: false }),
+            encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), encrypts_all: false }),
             sweep_grace,
             ..ClusterOptions::default()
         };
-        Cluster::start(options, engine.open().await).await.unwrap()
+        let network = Network::new(NetworkOptions::default());
+        let network = ClusterNetwork {
+            peers: network.peers(NodeId::FOUNDER),
+            addresses: AddressBook::new(BTreeMap::new()),
+            serve: Box::new(move |handlers| {
+                network.serve(NodeId::FOUNDER, handlers);
+                Ok(())
+            }),
+        };
+        let membership =
+            MembershipOptions { cluster: CLUSTER, master_key: KEY.into(), founder: true, announcement: None };
+        Cluster::start_member(options, engine.open().await, network, membership).await.unwrap()
     }
 
     /// Continues with the files that a kill would leave.
@@ -468,9 +490,9 @@ async fn the_scan_keeps_copies_that_wait_for_their_commit_and_what_others_have_w
         store.remote.insert(key, Bytes::from_static(b"clay"));
     }
     store.scan_until_only(strangers.len() + 1).await;
-    sleep(2 * GRACE).await;
+    sleep(GRACE).await;
     store.scan().await;
-    sleep(2 * GRACE).await;
+    sleep(GRACE).await;
     assert_eq!(store.scan().await, TierScan { blobs: 1, strangers: 4, ..TierScan::default() });
     assert!(strangers.iter().all(|key| store.remote.objects_without_marks().contains_key(key)));
 

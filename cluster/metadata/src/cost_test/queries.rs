@@ -23,7 +23,7 @@ use crate::tree::{comments, dav, query as tree};
 use crate::upload::query::ListUploads;
 use crate::{
     backup, bucket, dialect, lifecycle, master_keys, membership, named_key, notification, object, rate_limit, region,
-    replication, spread, transition, upload, usage, volume,
+    replication, spread, tier, transition, upload, usage, volume,
 };
 
 macro_rules! measure {
@@ -136,6 +136,8 @@ fn measure_cluster(bed: &mut Bed) {
         membership::query::splits(view);
         volume::volume(view, VolumeId(1));
         volume::recorded_tolerance(view);
+        tier::tiers(view);
+        tier::marks(view, tier::TierId(1));
         master_keys::stored_record(view);
         dialect::stored_dialect(view);
         named_key::named_key(view, "key");
@@ -161,6 +163,7 @@ fn measure_cluster(bed: &mut Bed) {
         region::query::users_between(view, 1..=5);
         region::query::predecessor(view, &any());
         object::saving::saved_bytes(view, &[owner()]);
+        tier::usage::usage(view, &[owner()]);
         backup::restore(view);
         backup::restored_blob(view, any());
         crate::source::query::source_job(view, ANN, MAIN);
