@@ -124,7 +124,7 @@ class Remote:
         print(f"ONGGI_TEST_SEED={SEED}")
         proxy = stack.enter_context(FaultyProxy(int(store.host.rpartition(":")[2]), SEED, tls))
         keys = {"REMOTE_ACCESS_KEY": store.access_key, "REMOTE_SECRET_KEY": store.secret_key}
-        url = f"{proxy.url}/{place.bucket}/{PREFIX.replace(' ', '%20')}"
+        url = f"{proxy.url}/{place.bucket}/{PREFIX}"
         admin(server, "remote", "add", place.bucket, url, *options, **keys)
         proxy.requests.clear()
         return cls(place.bucket, place, proxy)
