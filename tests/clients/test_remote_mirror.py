@@ -175,8 +175,10 @@ def test_a_remote_that_refuses_blocks_no_client_and_loses_nothing(new_mirror):
     faults = [None, Fault.FULL, Fault.THROTTLE, Fault.DENY, Fault.HOLD_BEFORE]
     mirrors = [new_mirror("minio") for _ in faults]
     bodies = {str(number): payload(1000, number) for number in range(20)}
-    for mirror, fault in zip(mirrors, faults, strict=True):
+    for mirror in mirrors:
         mirror.begin()
+    for mirror, fault in zip(mirrors, faults, strict=True):
+        mirror.wait_until_sent()
         mirror.remote.proxy.rule = lambda request, fault=fault: fault
         if fault is None:
             mirror.remote.proxy.go_down()

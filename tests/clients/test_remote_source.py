@@ -43,7 +43,8 @@ class Move:
 
     def finish(self):
         """Fetches the rest, ends the source, and takes it away."""
-        self.command("--resume")
+        if self.command()["paused"]:
+            self.command("--resume")
         status = wait_until("the source can go", lambda: (status := self.command())["state"] == "complete" and status)
         assert status["objects_failed"] == 0, status
         self.command("--end")
@@ -198,7 +199,8 @@ def test_a_write_or_delete_during_a_fetch_wins(new_move, is_versioned):
         here.enable_versioning()
     keys = ["overwritten", "deleted", "written and deleted"]
     remote.place.put_all(dict.fromkeys(keys, payload(100 * KIB)))
-    remote.proxy.rule = lambda request: Fault.HOLD_AFTER if request.method == "GET" and request.key and not request.query else None
+    held = [PREFIX + key for key in keys]
+    remote.proxy.rule = lambda request: Fault.HOLD_AFTER if request.method == "GET" and request.key in held and not request.query else None
     move.command(remote.name)
     wait_until("the fetches are under way", lambda: all(remote.requests("GET", key) for key in keys))
     here.put_all(dict.fromkeys(["overwritten", "written and deleted"], b"here"))
