@@ -97,7 +97,12 @@ class Place:
         return [key.removeprefix(self.prefix) for key in keys if not key.endswith("/") and "-marks/" not in key]
 
     def uploads(self) -> list[str]:
-        return [upload["Key"] for upload in self.s3.list_multipart_uploads(Bucket=self.bucket).get("Uploads", [])]
+        """Returns the keys of the open uploads. Without a prefix, MinIO also lists those of other buckets."""
+
+        def listed(prefix: str) -> list[str]:
+            return [upload["Key"] for upload in self.s3.list_multipart_uploads(Bucket=self.bucket, Prefix=prefix).get("Uploads", [])]
+
+        return [key for key in listed("") if key in listed(key)]
 
     def enable_versioning(self) -> None:
         self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})

@@ -229,6 +229,7 @@ def test_keys_that_a_store_rewrites_harm_no_other_object(new_mirror):
     for mirror in mirrors:
         mirror.remote.place.s3.put_object(Bucket=mirror.remote.place.bucket, Key="outside", Body=b"not Onggi's")
         mirror.begin("--deletes")
+        mirror.wait_until_sent()
         mirror.here.put("a/b", b"ordinary")
         mirror.wait_until_sent()
         mirror.here.put_all({key: key.encode() for key in odd})

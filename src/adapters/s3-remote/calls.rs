@@ -92,6 +92,45 @@ impl Client {
         }
     }
 
+    async fn list_objects(&self, options: &ListOptions) -> RemoteResult<ObjectPage> {
+        let page = self.list_page(options).await?;
+        let is_empty = page.objects.is_empty() && page.prefixes.is_empty();
+        if !is_empty && self.merges_slashes(&options.prefix).await? {
+            return Ok(ObjectPage { is_by_folder: page.is_by_folder, ..ObjectPage::default() });
+        }
+        Ok(page)
+    }
+
+    /// Returns whether the store ignores a doubled slash in this prefix. SeaweedFS lists the object `a/b` as `a//b` for
+    /// the prefix `a//b`, but under its real key for the prefix `a//`.
+    async fn merges_slashes(&self, prefix: &str) -> RemoteResult<bool> {
+        let Some(at) = self.full_key(prefix).rfind("//") else { return Ok(false) };
+        let folder = &prefix[..at + 2 - self.settings.prefix.len()];
+        let options = ListOptions { prefix: folder.to_owned(), limit: Some(1), ..ListOptions::default() };
+        Ok(self.list_page(&options).await?.objects.iter().any(|object| !object.key.starts_with(folder)))
+    }
+
+    async fn list_page(&self, options: &ListOptions) -> RemoteResult<ObjectPage> {
+        let limit = options.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX);
+        let start_after = options.start_after.as_deref().filter(|key| !key.is_empty() && options.token.is_none());
+        let call = self
+            .bucket(Method::GET)
+            .query("list-type", "2")
+            .query("encoding-type", "url")
+            .query("max-keys", &limit.to_string())
+            .query("prefix", &self.full_key(&options.prefix))
+            .query_if("delimiter", options.delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()))
+            .query_if("start-after", start_after.map(|key| self.full_key(key)).as_deref())
+            .query_if("continuation-token", options.token.as_deref());
+        let response = self.document(call, "ListBucketResult").await?;
+        let mut page = documents::object_page(response.body(), &self.settings.prefix, options)?;
+        // A proxy may have replaced the header.
+        page.is_by_folder = headers::text(response.headers(), "server")
+            .is_some_and(|name| name.starts_with("SeaweedFS"))
+            || !page.objects.is_sorted_by(|one, next| one.key <= next.key);
+        Ok(page)
+    }
+
     async fn open_uploads(&self, prefix: &str) -> RemoteResult<Vec<RemoteUpload>> {
         let mut uploads: Vec<RemoteUpload> = Vec::new();
         for _ in 0..UPLOAD_PAGES_MAX {
@@ -108,7 +147,21 @@ impl Client {
                 break;
             }
         }
+        if uploads.is_empty() && prefix.ends_with('/') {
+            return self.uploads_in_folder(prefix).await;
+        }
         Ok(uploads)
+    }
+
+    /// MinIO lists uploads only for a whole key, or without any prefix. It then lists all of them in one page.
+    async fn uploads_in_folder(&self, folder: &str) -> RemoteResult<Vec<RemoteUpload>> {
+        let call = self.bucket(Method::GET).query("uploads", "");
+        let document = self.document(call, "ListMultipartUploadsResult").await?.into_body();
+        // The keys outside the prefix of the remote give an error.
+        let uploads = document
+            .children("Upload")
+            .filter_map(|entry| documents::upload(&document, entry, &self.settings.prefix).ok());
+        Ok(uploads.filter(|upload| upload.key.starts_with(folder)).collect())
     }
 }
 
@@ -158,26 +211,7 @@ impl RemoteStore for Client {
     }
 
     fn list<'a>(&'a self, options: &'a ListOptions) -> RemoteFuture<'a, ObjectPage> {
-        Box::pin(async move {
-            let limit = options.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX);
-            let start_after = options.start_after.as_deref().filter(|key| !key.is_empty() && options.token.is_none());
-            let call = self
-                .bucket(Method::GET)
-                .query("list-type", "2")
-                .query("encoding-type", "url")
-                .query("max-keys", &limit.to_string())
-                .query("prefix", &self.full_key(&options.prefix))
-                .query_if("delimiter", options.delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()))
-                .query_if("start-after", start_after.map(|key| self.full_key(key)).as_deref())
-                .query_if("continuation-token", options.token.as_deref());
-            let response = self.document(call, "ListBucketResult").await?;
-            let mut page = documents::object_page(response.body(), &self.settings.prefix, options)?;
-            // A proxy may have replaced the header.
-            page.is_by_folder = headers::text(response.headers(), "server")
-                .is_some_and(|name| name.starts_with("SeaweedFS"))
-                || !page.objects.is_sorted_by(|one, next| one.key <= next.key);
-            Ok(page)
-        })
+        Box::pin(self.list_objects(options))
     }
 
     fn is_versioned(&self) -> RemoteFuture<'_, bool> {

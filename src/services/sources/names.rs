@@ -44,9 +44,16 @@ impl NameQuery<'_> {
     }
 
     /// Returns where a listing by folder has to begin. A name with a character below the slash comes before a folder in
-    /// the order of bytes, but after it in that listing.
-    fn start_by_folder(&self) -> Option<&str> {
-        let start = self.cut(self.start_after()?, |character| character < '/');
+    /// the order of bytes, but after it in that listing. A listing after `a` leaves out the folder `a/` too, so it begins
+    /// just before `a`.
+    fn start_by_folder(&self) -> Option<String> {
+        let mut start = self.cut(self.start_after()?, |character| character < '/').to_owned();
+        if !start.ends_with('/') {
+            let previous = char::from_u32(u32::from(start.pop()?).saturating_sub(1));
+            // The character before `0` is the slash, which would begin a folder.
+            let previous = previous.map_or('\u{d7ff}', |previous| if previous == '/' { '.' } else { previous });
+            start.extend([previous, char::MAX]);
+        }
         (start.len() > self.prefix.len() && start.starts_with(self.prefix)).then_some(start)
     }
 
@@ -126,8 +133,8 @@ impl SourceService {
         for _ in 0..PAGES_MAX {
             let mut page = self.list_source(bucket.source.remote, &options).await.map_err(source_failed)?;
             options.limit = None;
-            if page.is_by_folder && options.start_after.as_deref() != query.start_by_folder() {
-                options.start_after = query.start_by_folder().map(str::to_owned);
+            if page.is_by_folder && options.start_after != query.start_by_folder() {
+                options.start_after = query.start_by_folder();
                 options.token = None;
                 collector = Collector::default();
                 continue;
@@ -157,8 +164,9 @@ mod tests {
         loop {
             let after = listed.last().cloned().map(After::Marker);
             let query = NameQuery { prefix: "", delimiter: None, after, limit: 1 };
-            let start = rank(query.start_by_folder().unwrap_or_default());
-            let mut rest = by_folder.into_iter().filter(|key| rank(key) > start).peekable();
+            let start = query.start_by_folder().unwrap_or_default();
+            let is_skipped = |key: &str| rank(key) <= rank(&start) || key.starts_with(&format!("{start}/"));
+            let mut rest = by_folder.into_iter().filter(|key| !is_skipped(key)).peekable();
             let mut collector = Collector::default();
             while !collector.has_certain_name()
                 && let Some(key) = rest.next()
