@@ -191,6 +191,25 @@ test('CSV is a table, however it was saved', async () => {
   await ana.clicks('Close')
 })
 
+test('text is known by its contents, and mail and HTML are shown as the search reads them', async () => {
+  const { page } = ana
+  const files = {
+    NOTES: Buffer.from('INFORMAÇÕES', 'latin1'),
+    'a.eml': Buffer.from('Subject: =?utf-8?B?6rCA66eI?=\n\nkiln'),
+    'b.html': Buffer.from('<p>ja<b>r</b>'),
+    'c.bin': Buffer.from([0, 0, 1, 2]),
+  }
+  await give(...Object.entries(files).map(([name, buffer]) => ({ name, mimeType: 'application/octet-stream', buffer })))
+  for (const name of Object.keys(files)) await ana.hasUploaded(name)
+  for (const [name, shown] of [['NOTES', 'INFORMAÇÕES'], ['a.eml', 'Subject: 가마'], ['c.bin', 'There is no preview'], ['b.html', '<p>ja<b>r']]) {
+    await page.goto(`${node.web}/drive?preview=/${name}`)
+    await page.locator('dialog').getByText(shown).waitFor()
+  }
+  await ana.clicks('Show without tags')
+  await page.waitForSelector('dialog pre:text-is("jar")')
+  await ana.clicks('Close')
+})
+
 /** Opens the editor for a new file with these bytes. Returns how to save it with more text, which returns its bytes. */
 async function edit(name, hex) {
   const { page } = ana

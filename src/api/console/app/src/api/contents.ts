@@ -1,8 +1,8 @@
-// API call for the search in the contents of files.
+// API calls for the search in the contents of files, and for the text that it reads.
 import type { Conditions } from './files'
 import { ApiError } from './http'
 import { placed, placeOf } from './place'
-import { request } from './request'
+import { request, type Schema } from './request'
 import type { FileEntry } from './types'
 
 const HITS_MAX = 50
@@ -18,5 +18,14 @@ export async function searchContents(folder: string | undefined, conditions: Con
   })
   const hits = (answer?.hits ?? []).map(({ entry, root, context }) => ({ entry: placed(entry as FileEntry, root ?? ''), context }))
   const lines = Object.fromEntries(hits.flatMap(({ entry, context }) => (context ? [[entry.id, context] as const] : [])))
-  return { entries: hits.map(({ entry }) => entry), lines, more: answer?.has_more, isIndexing: answer?.indexing }
+  const partlySearched = (answer?.partly_searched ?? []).map(({ entry }) => entry.name)
+  return { entries: hits.map(({ entry }) => entry), lines, partlySearched, more: answer?.has_more, isIndexing: answer?.indexing }
+}
+
+export type FileText = Schema['FileText']
+
+/** Returns nothing if the server cannot read the file now, or does not search. The browser then reads it by itself. */
+export function fileText({ id, rev }: FileEntry): Promise<FileText | undefined> {
+  const { root, inner } = placeOf(id)
+  return request('GET', '/files/text', { query: { root: root || undefined, path: inner, rev } }).catch(() => undefined)
 }

@@ -7,7 +7,7 @@
   import Notice from '../ui/Notice.svelte'
   import Page from '../ui/Page.svelte'
   import { inWords } from '../words/errors'
-  import { t } from '../words/words'
+  import { harmless, t } from '../words/words'
   import { menuOf, open, pressed } from './actions'
   import ContextLine from './ContextLine.svelte'
   import EntryGrid from './EntryGrid.svelte'
@@ -85,5 +85,6 @@
     {/snippet}
   </EntryGrid>
   {#if found.more || contents?.found.more}<p role="status">{t('search_more', { count: entries.length })}</p>{/if}
+  {#if contents?.found.partlySearched.length}<p role="status">{t('search_partly', { names: contents.found.partlySearched.map(harmless).join(', ') })}</p>{/if}
   {#if contents?.found.isIndexing}<p role="status">{t('search_indexing')}</p>{/if}
 </Page>

@@ -11,6 +11,8 @@ export interface Findings {
   error?: unknown
   /** Of a search in contents: the line that matches, by the id of the entry. */
   lines?: Record<string, string>
+  /** The names of files that may have the words, because they were not read to their end. */
+  partlySearched?: string[]
   /** Whether the server has not read all files yet. */
   isIndexing?: boolean
 }
@@ -43,6 +45,7 @@ export class Found {
   /** Whether there are more results than the server returns at once. */
   more = $state(false)
   lines = $state.raw<Record<string, string>>({})
+  partlySearched = $state.raw<string[]>([])
   isIndexing = $state(false)
   loading = $state(true)
   error = $state.raw<unknown>(null)
@@ -93,6 +96,7 @@ export class Found {
     this.more = answer.more ?? false
     this.error = answer.error ?? null
     this.lines = answer.lines ?? {}
+    this.partlySearched = answer.partlySearched ?? []
     this.isIndexing = answer.isIndexing ?? false
   }
 }

@@ -23,6 +23,11 @@ export const isEditable = (file: FileEntry): boolean => ['text', 'markdown'].inc
 
 export const isTable = (file: FileEntry): boolean => /\.[ct]sv$/i.test(file.name) || /^text\/(csv|tab-separated-values)/.test(file.mime_type)
 
+export const isHtml = (file: FileEntry): boolean => /\.html?$/i.test(file.name)
+
+/** Whether only the contents can tell that a file is text. */
+export const mayBeText = (file: FileEntry): boolean => kindOf(file) === 'other' && file.size > 0 && ['file', 'code'].includes(iconOf(file))
+
 const iconsOf: Record<Kind, IconName> = { image: 'image', video: 'media', audio: 'audio', pdf: 'pdf', markdown: 'text', text: 'text', other: 'file' }
 const iconsByEnding: [RegExp, IconName][] = [
   [/\.(docx?|odt|rtf|pages|hwpx?)$/i, 'document'],

@@ -1,4 +1,4 @@
-<!-- The results of a search by name, contents, kind and date, in the user's drive and in the folders that others share. -->
+<!-- The results of a search by name, contents, kind and date, in the user's drive and in all that others share. -->
 <script lang="ts">
   import { searchContents } from '../api/contents'
   import type { Conditions, SearchKind } from '../api/files'
@@ -56,7 +56,7 @@
     const all = await searched('', conditions, RESULTS_MAX, signal)
     const failed = (error: unknown) => void (all.error = error)
     await shared.load().catch(failed)
-    for (const folder of (shared.folders ?? []).filter(({ entry }) => !entry)) {
+    for (const folder of shared.folders ?? []) {
       const some = await searched(pathOf(folder), conditions, RESULTS_MAX - all.entries.length || 1, signal).catch(failed)
       all.entries.push(...(some?.entries ?? []))
       all.more ||= some?.more || all.entries.length > RESULTS_MAX

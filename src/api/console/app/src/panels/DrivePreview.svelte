@@ -1,6 +1,7 @@
 <!-- The preview of the file of a drive that the URL names, with the actions on it. -->
 <script lang="ts">
   import { untrack } from 'svelte'
+  import { fileText } from '../api/contents'
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
   import { dialogs } from '../app/dialogs.svelte'
@@ -55,5 +56,5 @@
 {/snippet}
 
 {#if entry}
-  <Preview {entry} {among} {itemsOf} beside={showsComments ? comments : undefined} close={router.closePreview} stepped={(file) => router.preview(file.path)} officeOf={(file) => office.opener(file)} thumbnailOf={files.thumbnailAddress} />
+  <Preview {entry} {among} {itemsOf} beside={showsComments ? comments : undefined} close={router.closePreview} stepped={(file) => router.preview(file.path)} officeOf={(file) => office.opener(file)} textOf={fileText} thumbnailOf={files.thumbnailAddress} />
 {/if}

@@ -2,11 +2,12 @@
      Content never becomes part of the page: images and media have their own elements, PDFs a frame, text stays text. -->
 <script lang="ts">
   import type { Snippet } from 'svelte'
+  import type { FileText } from '../api/contents'
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
   import type { Item } from '../folder/EntryMenu.svelte'
   import FileIcon from '../folder/FileIcon.svelte'
-  import { isTable, kindOf } from '../folder/kind'
+  import { isHtml, isTable, kindOf, mayBeText } from '../folder/kind'
   import { previewsOf, thumbnails, type ThumbnailOf } from '../folder/pictures'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -29,10 +30,12 @@
     itemsOf?: (file: FileEntry) => Item[]
     /** Returns how to open a file in the office editor, if that knows its type. */
     officeOf?: (file: FileEntry) => (() => void) | undefined
+    /** Asks how the search reads a file. Only the files of drives have this. */
+    textOf?: (file: FileEntry) => Promise<FileText | undefined>
     /** A panel beside the file. In a narrow window it takes the file's place. */
     beside?: Snippet<[FileEntry]>
   }
-  const { entry, among, close, stepped, itemsOf, officeOf, beside, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  const { entry, among, close, stepped, itemsOf, officeOf, textOf, beside, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
   let shown = $derived(entry)
@@ -43,6 +46,22 @@
   // The revision only makes the browser load a changed file again.
   const address = $derived(`${addressOf(shown.path, true)}#${shown.rev}`)
   const stills = $derived(thumbnailOf ? thumbnails(shown, thumbnailOf, 'large') : [])
+  const serverText = $derived(textOf && (() => textOf(shown)))
+  /** What the contents are of a file whose name tells nothing. */
+  let detected = $state.raw<{ address: string; form?: 'text' | 'mail' | 'html' }>()
+  const detectedForm = $derived(detected?.address === address ? detected.form : undefined)
+  const isDetecting = $derived(textOf !== undefined && !inOffice && mayBeText(shown) && detected?.address !== address)
+
+  $effect(() => {
+    if (!isDetecting) return
+    const asked = address
+    let isWanted = true
+    void serverText?.().then((answer) => {
+      const format = answer?.format
+      if (isWanted) detected = { address: asked, form: format === 'plain' ? 'text' : format === 'mail' || format === 'html' ? format : undefined }
+    })
+    return () => (isWanted = false)
+  })
 
   function step(by: number) {
     const next = index < 0 ? undefined : list[index + by]
@@ -85,7 +104,7 @@
       <a href={addressOf(shown.path, false)} download={shown.name} title={bytes(shown.size)}><Icon name="download" size={18} />{t('download')}</a>
     </div>
   </div>
-  <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, { zoomed, aside: beside }]}>
+  <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, detectedForm && 'text', { zoomed, aside: beside }]}>
     {#key address}
       {#if kind === 'image'}
         <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)} ontouchstart={({ touches }) => (touched = touches.length === 1 ? touches[0] : undefined)} ontouchend={swiped}>
@@ -99,7 +118,11 @@
       {:else if kind === 'pdf'}
         <PdfFrame {address} name={shown.name} />
       {:else if kind === 'text' || kind === 'markdown'}
-        <TextView {address} form={isTable(shown) ? 'table' : kind} />
+        <TextView {address} {serverText} form={isTable(shown) ? 'table' : textOf && isHtml(shown) ? 'html' : kind} />
+      {:else if detectedForm}
+        <TextView {address} {serverText} form={detectedForm} />
+      {:else if isDetecting}
+        <p>{t('loading')}</p>
       {:else}
         <div class="none">
           <FileIcon entry={shown} size={72} />

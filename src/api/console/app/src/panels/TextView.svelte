@@ -1,5 +1,8 @@
-<!-- Shows a text file as text, Markdown or a table, never as markup of the page. The last two are loaded on demand. -->
+<!-- Shows a text file as text, Markdown or a table, never as markup of the page. The last two are loaded on demand.
+     Mail and HTML can be shown as the server reads them. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
+  import type { FileText } from '../api/contents'
   import { ApiError, errorOf } from '../api/http'
   import Button from '../ui/Button.svelte'
   import { inWords } from '../words/errors'
@@ -7,10 +10,16 @@
   import { decoded, decodedAs, type Encoding } from './decode'
   import EncodingChoice from './EncodingChoice.svelte'
 
-  const { address, form }: { address: string; form: 'text' | 'markdown' | 'table' } = $props()
+  interface Props {
+    address: string
+    form: 'text' | 'markdown' | 'table' | 'mail' | 'html'
+    /** Asks how the search reads the file. */
+    serverText?: () => Promise<FileText | undefined>
+  }
+  const { address, form, serverText }: Props = $props()
   const SHOWN_BYTES = 512 * 1024
   let chosen = $state<Encoding>()
-  let isPlain = $state(false)
+  let isPlain = $state(untrack(() => form === 'html'))
 
   async function read(from: string) {
     const response = await fetch(from, { headers: { Range: `bytes=0-${SHOWN_BYTES - 1}` } }).catch(() => Promise.reject(new ApiError(0, 'offline', '')))
@@ -20,7 +29,7 @@
     // Links with a download limit ignore the range.
     const isCut = Number(/\/(\d+)$/.exec(response.headers.get('Content-Range') ?? '')?.[1] ?? sent.length) > SHOWN_BYTES
     const content = sent.slice(0, SHOWN_BYTES)
-    return { content, isCut, found: await decoded(content, isCut) }
+    return { content, isCut, found: await decoded(content, isCut, serverText) }
   }
 </script>
 
@@ -35,6 +44,13 @@
     <div class="text" tabindex="0" data-scrolls={form === 'table' && !isPlain ? 'across' : undefined}>
       {#if form === 'table' && !isPlain}
         {#await import('./TableView.svelte') then { default: TableView }}<TableView {text} {isCut} />{:catch error}{@render failed(error)}{/await}
+      {:else if (form === 'mail' || form === 'html') && !isPlain}
+        {#await serverText?.()}
+          <p>{t('loading')}</p>
+        {:then answer}
+          <pre>{answer?.text ?? text}</pre>
+          {#if answer?.has_more ?? isCut}<p>{t('preview_long')}</p>{/if}
+        {/await}
       {:else}
         {#if form === 'markdown' && !isPlain}
           {#await import('./Markdown.svelte') then { default: Markdown }}<Markdown {text} />{:catch error}{@render failed(error)}{/await}

@@ -1,5 +1,6 @@
 // Turns the bytes of a text file into text.
 // Invariant: only a byte order mark or valid UTF-8 makes an encoding certain. Whatever the detector finds is a guess.
+import type { FileText } from '../api/contents'
 import type { Word } from '../words/words'
 
 /** By their labels in browsers: the name for people, the script, and the detector's name. */
@@ -22,11 +23,17 @@ export const ENCODINGS = {
   'koi8-r': ['KOI8-R', 'script_cyrillic', 'koi8-r'],
   'koi8-u': ['KOI8-U', 'script_cyrillic', 'koi8-u'],
   ibm866: ['CP866', 'script_cyrillic', 'cp866'],
+  'iso-8859-5': ['ISO-8859-5', 'script_cyrillic', ''],
+  'iso-8859-7': ['ISO-8859-7', 'script_greek', ''],
   'windows-1253': ['Windows-1253', 'script_greek', 'cp1253'],
   'windows-1254': ['Windows-1254', 'script_turkish', 'cp1254'],
   'windows-1255': ['Windows-1255', 'script_hebrew', 'cp1255'],
+  'iso-8859-8': ['ISO-8859-8', 'script_hebrew', ''],
+  'iso-8859-6': ['ISO-8859-6', 'script_arabic', ''],
   'windows-1256': ['Windows-1256', 'script_arabic', 'cp1256'],
   'windows-1257': ['Windows-1257', 'script_baltic', 'cp1257'],
+  'iso-8859-4': ['ISO-8859-4', 'script_baltic', ''],
+  'iso-8859-13': ['ISO-8859-13', 'script_baltic', ''],
   'windows-1258': ['Windows-1258', 'script_vietnamese', 'cp1258'],
   'windows-874': ['Windows-874', 'script_thai', 'cp874'],
 } as const satisfies Record<string, [string, Word, string]>
@@ -65,7 +72,8 @@ export function decodedAs(content: Uint8Array, encoding: Encoding, isCut = false
   return { text: whole.slice(hasMark ? 1 : 0), encoding, hasMark, isIntact, isGuess: false }
 }
 
-export async function decoded(content: Uint8Array, isCut = false): Promise<Decoded> {
+/** `read` asks how the search reads the file. Its guess comes first, so that people see the words that they found. */
+export async function decoded(content: Uint8Array, isCut = false, read?: () => Promise<FileText | undefined>): Promise<Decoded> {
   const marked = MARKS.find(([mark]) => content.slice(0, mark.split(',').length).join() === mark)
   if (marked) return decodedAs(content, marked[1], isCut)
   const plain = decodedAs(content, 'utf-8', isCut)
@@ -73,11 +81,17 @@ export async function decoded(content: Uint8Array, isCut = false): Promise<Decod
   if (plain.isIntact && !plain.text.includes('\x1b$B')) return plain
   const count = (pattern: RegExp) => plain.text.match(pattern)?.length ?? 0
   if (!plain.isIntact && count(/[\u0080-\ufffc]/g) > INTACT_PER_DAMAGED * Math.max(1, count(/\ufffd/g))) return plain
-  for (const encoding of await guesses(content)) {
+  for await (const encoding of candidates(content, read)) {
     const guess = decodedAs(content, encoding, isCut)
     if (guess.isIntact) return { ...guess, isGuess: true }
   }
   return plain
+}
+
+async function* candidates(content: Uint8Array, read?: () => Promise<FileText | undefined>): AsyncGenerator<Encoding> {
+  const name = (await read?.())?.encoding?.toLowerCase()
+  yield* encodings.filter((encoding) => encoding === (name === 'gbk' ? 'gb18030' : name))
+  yield* await guesses(content)
 }
 
 /** The most likely first. The detector is large, so only files that need it load it. */

@@ -411,6 +411,7 @@ export const manage = {
   objects_search_none_yet: 'Nothing found for “{query}” so far.',
   objects_search_partial: 'Found so far: {count}. A part of the bucket has not been searched yet.',
   objects_search_more: 'Search further',
+  search_partly: 'These files were not searched to their end, and may have the words too: {names}',
   search_indexing: 'The contents of some files have not been read yet, so more may be found.',
 
   now_private: 'This bucket is private.',

@@ -325,6 +325,8 @@ export const en = {
   preview_next: 'Next',
   preview_place: '{at} of {count}',
   preview_as_text: 'Show as text',
+  preview_as_mail: 'Show as a mail',
+  preview_as_html: 'Show without tags',
   preview_as_table: 'Show as a table',
   preview_as_markdown: 'Show formatted',
   encoding: 'Encoding',

@@ -405,6 +405,7 @@ export const manage = {
   objects_search_none_yet: '아직 “{query}”에 대한 결과가 없습니다.',
   objects_search_partial: '지금까지 {count}개를 찾았습니다. 버킷의 일부는 아직 검색하지 않았습니다.',
   objects_search_more: '계속 검색',
+  search_partly: '다음 파일은 끝까지 검색하지 못해 검색어가 들어 있을 수 있습니다: {names}',
   search_indexing: '일부 파일의 내용을 아직 읽는 중이어서 결과가 더 나올 수 있습니다.',
 
   now_private: '이 버킷은 비공개입니다.',

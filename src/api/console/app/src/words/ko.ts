@@ -310,6 +310,8 @@ export const ko: Table = {
   preview_next: '다음',
   preview_place: '{at}/{count}',
   preview_as_text: '텍스트로 보기',
+  preview_as_mail: '메일로 보기',
+  preview_as_html: '태그 없이 보기',
   preview_as_table: '표로 보기',
   preview_as_markdown: '서식 적용해 보기',
   encoding: '인코딩',
