@@ -20,6 +20,8 @@ const OFFICE_ENDINGS: &str = "docx docm dotx xlsx xlsm xltx pptx pptm ppsx potx 
 const OFFICE_MEMBERS: [&str; 7] = ["[Content_Types]", "_rels/", "docProps/", "word/", "xl/", "ppt/", "mimetype"];
 /// Where that name is in a ZIP file.
 const FIRST_NAME_OFFSET: usize = 30;
+/// `pdftotext` puts it before a word that is written from the right.
+const RIGHT_TO_LEFT_EMBEDDING: char = '\u{202B}';
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -98,19 +100,25 @@ impl Text {
 
     /// Joins the two texts that `pdftotext` makes of a PDF. The order of drawing keeps vertical text and the cells of
     /// tables together. The order of reading is right for programs that draw in another order, or draw bold text twice.
-    /// A page is kept in both orders if they differ.
-    pub fn from_pdf(as_drawn: Self, as_read: &Self) -> Self {
-        let mut drawn_pages = as_drawn.text.split('\u{C}');
-        let is_new =
-            |page: &&str| !drawn_pages.next().unwrap_or_default().split_whitespace().eq(page.split_whitespace());
-        let pages: Vec<&str> = as_read.text.split('\u{C}').filter(is_new).collect();
-        let is_cut = as_drawn.is_cut;
-        let mut text = as_drawn;
-        for page in pages {
+    /// A page is kept in both orders if they differ. Hebrew and Arabic are drawn backwards, and kept only as read.
+    pub fn from_pdf(as_drawn: &Self, as_read: &Self) -> Self {
+        let mut text = Self { text: String::new(), is_cut: as_drawn.is_cut };
+        let mut read_pages = as_read.text.split('\u{C}');
+        let mut other_pages = Vec::new();
+        for drawn in as_drawn.text.split('\u{C}') {
+            let read = read_pages.next().unwrap_or(drawn);
+            let first = if drawn.contains(RIGHT_TO_LEFT_EMBEDDING) && !as_read.is_cut { read } else { drawn };
+            text.push(first);
+            text.push("\u{C}");
+            if !first.split_whitespace().eq(read.split_whitespace()) {
+                other_pages.push(read);
+            }
+        }
+        for page in other_pages {
             text.separate(PARAGRAPH);
             text.push(page);
         }
-        Self { is_cut, ..text }
+        text
     }
 
     pub fn truncate(&mut self, bytes: usize) {
@@ -172,6 +180,7 @@ mod tests {
     #[test]
     fn a_page_of_a_pdf_is_kept_twice_only_if_its_orders_differ() {
         let text = |text: &str| Text { text: text.to_owned(), is_cut: false };
-        assert_eq!(Text::from_pdf(text("a b\u{C}d c"), &text("a\n\nb\u{C}c d")).lines(), "a b\nd c\nc d");
+        assert_eq!(Text::from_pdf(&text("a b\u{C}d c"), &text("a\n\nb\u{C}c d")).lines(), "a b\nd c\n\nc d");
+        assert_eq!(Text::from_pdf(&text("\u{202B}ב א"), &text("א ב")).lines(), "א ב\n");
     }
 }

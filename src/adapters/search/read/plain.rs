@@ -95,7 +95,8 @@ pub(super) fn is_binary(head: &[u8]) -> bool {
         return false;
     }
     let zeros = head.iter().filter(|byte| **byte == 0).count();
-    let controls = head.iter().filter(|byte| matches!(**byte, 1..=8 | 14..=25)).count();
+    // DOS ends a text with the byte 26.
+    let controls = head.iter().rev().skip(1).filter(|byte| matches!(**byte, 1..=8 | 14..=26)).count();
     // Exports and logs may be padded with zeros, and some separate their fields with control characters.
     let is_odd = zeros > 0 || std::str::from_utf8(head).is_err_and(|error| error.error_len().is_some());
     let zero_runs = head.windows(2).filter(|pair| pair[0] != 0 && pair[1] == 0).count();

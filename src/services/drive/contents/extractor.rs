@@ -207,7 +207,7 @@ impl Extractor {
         let mut text = self.run_process(&arguments, &input, bytes).await?;
         if format == Format::Pdf && !text.text.trim().is_empty() && 2 * text.text.len() < self.text_bytes_max {
             let as_read = self.run_process(&[OsString::from(PDF_AS_READ), arguments[1].clone()], &input, bytes).await?;
-            text = run_blocking(move || Text::from_pdf(text, &as_read)).await?;
+            text = run_blocking(move || Text::from_pdf(&text, &as_read)).await?;
         }
         text.truncate(self.text_bytes_max);
         text.text.shrink_to_fit();
