@@ -115,7 +115,7 @@ test('a lifecycle rule gets transitions, and keeps them when something else chan
   await root.card('Lifecycle').getByRole('button', { name: 'Add rule' }).click()
   const dialog = page.locator('dialog')
   const save = () => dialog.getByRole('button', { name: 'Save' }).click().then(closed)
-  await dialog.getByLabel('Name', { exact: true }).fill('old')
+  await dialog.getByLabel('Name').fill('old')
   for (const [days, name] of [['30', 'STANDARD_IA'], ['90', 'COLD']]) {
     await root.clicks('Add a transition')
     await dialog.getByLabel('Move files after days').last().fill(days)
@@ -127,7 +127,7 @@ test('a lifecycle rule gets transitions, and keeps them when something else chan
   await shows('Lifecycle', 'Files move to STANDARD_IA after 30 days. Files move to COLD after 90 days.')
   const before = await stored()
   await root.clicks('Edit the rule old')
-  await dialog.getByLabel('Name', { exact: true }).fill('older')
+  await dialog.getByLabel('Name').fill('older')
   await save()
   assert.equal(await stored(), before.replace('>old<', '>older<'))
 })
