@@ -174,6 +174,32 @@ def test_a_tier_that_is_larger_than_the_disk_is_taken_over_while_minios_files_ar
     assert len(tier.objects(of_onggi=False)) == len(objects)
 
 
+def test_a_takeover_survives_a_lost_object_an_odd_name_and_a_tier_that_takes_no_copy(tmp_path, tier):
+    disk = tmp_path / "d1"
+    start = on(tmp_path, disk, **SECRETS)
+    objects = {"cold/kept": (payload(MIB), {}), "cold/lost": (payload(MIB + 1), {})}
+    with transitioned(disk, start, tmp_path, tier, objects) as (old, mc):
+        mc("ilm", "tier", "add", "minio", "m", "NO CLASS", *tier.options("odd/"))
+        mc("ilm", "rule", "add", "m/jars", "--prefix", "odd/", "--transition-days", "0", "--transition-tier", "NO CLASS", "--expire-days", "9")
+        old.put_object(Bucket="jars", Key="odd/k", Body=payload(MIB, 1))
+        wait_until("MinIO has transitioned it", lambda: classes(old)["odd/k"] == "NO CLASS")
+    [lost] = [key for key, size in tier.objects(of_onggi=False).items() if size == MIB + 1]
+    tier.store.boto3().delete_object(Bucket=tier.bucket, Key=lost)
+
+    tier.proxy.rule = lambda request: Fault.DENY if request.method == "PUT" else None
+    with start:
+        new = start.endpoint.boto3()
+        wait_for_copy(disk)
+        assert (body_of(new, "cold/kept"), body_of(new, "odd/k")) == (payload(MIB), payload(MIB, 1))
+        assert "the tier COLD does not have its object" in failure(start, "jars", "cold/lost")["Error"]["Message"]
+        assert "could not be taken over" in remove_files(disk).stderr
+        rule = new.get_bucket_lifecycle_configuration(Bucket="jars")["Rules"][-1]
+        assert rule["Expiration"] == {"Days": 9} and "Transitions" not in rule
+        assert not tier.objects(of_onggi=True)
+        tier.proxy.heal()
+        wait_until("the copy has followed its class", lambda: sum(tier.objects(of_onggi=True).values()) > MIB)
+
+
 def test_an_import_from_directories_reads_the_tiers(tmp_path, tier):
     disk = tmp_path / "d1"
     with ExitStack() as stack:

@@ -87,6 +87,7 @@ test('a bucket gets a default class, a source and a mirror', async () => {
   await root.clicks('Set source')
   await shows('Source', 'All files of old are here.')
   await shows('Source', 'Files: 1 of 1.')
+  await root.card('Delete this bucket').getByRole('textbox').waitFor()
   await root.card('Mirror').getByRole('combobox').selectOption('copy')
   await root.clicks('Start mirror')
   assert.equal(await s3(node.s3, keys, 'PUT', '/jars/second'), 200)

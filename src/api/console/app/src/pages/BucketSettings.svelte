@@ -186,7 +186,7 @@
         </Card>
         <Card title={t('source_title')}>
           <Waiting answer={remotes} />
-          {#if remotes.value}<BucketSource bucket={name} remotes={remotes.value} />{/if}
+          {#if remotes.value}<BucketSource bucket={name} remotes={remotes.value} changed={load} />{/if}
         </Card>
       {/if}
       <Card title={t('bucket_delete')}>

@@ -26,7 +26,7 @@
   const own = $derived(found.value?.own ?? [])
   const hasMirror = $derived(own.length > 0)
   $effect(() => (hasMirror ? repeat(LOOK_MS, found.ask) : undefined))
-  const free = $derived(remotes.filter(({ name, read_only }) => !read_only && !found.value?.all.some(({ remote }) => remote === name)))
+  const free = $derived(remotes.filter(({ name, read_only, used_by }) => !read_only && used_by.length === 0 && !found.value?.all.some(({ remote }) => remote === name)))
   const blank = { remote: '', prefix: '', deletes: false }
   let wish = $state({ ...blank })
   let question = $state.raw<Question | null>(null)

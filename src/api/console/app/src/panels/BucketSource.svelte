@@ -1,5 +1,6 @@
 <!-- The source of a bucket with the progress of its copy, or the form with which an administrator sets one. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
   import * as api from '../api/remotes'
   import { asked, repeat } from '../app/asked.svelte'
   import { attempt } from '../folder/actions'
@@ -13,12 +14,15 @@
   import { bytes, t } from '../words/words'
   import Summary from './Summary.svelte'
 
-  const { bucket, remotes }: { bucket: string; remotes: api.Remote[] } = $props()
+  /** `changed` says that the bucket has got more files. */
+  const { bucket, remotes, changed }: { bucket: string; remotes: api.Remote[]; changed: () => unknown } = $props()
   const LOOK_MS = 2000
   const found = asked(async () => (await api.sources()).find((source) => source.bucket === bucket) ?? null)
   const source = $derived(found.value)
   const hasSource = $derived(Boolean(source))
   $effect(() => (hasSource ? repeat(LOOK_MS, found.ask) : undefined))
+  const copied = $derived(source?.objects_done ?? 0)
+  $effect(() => void (copied > 0 && untrack(changed)))
   let chosen = $state('')
   let question = $state.raw<Question | null>(null)
 

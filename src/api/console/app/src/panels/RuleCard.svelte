@@ -48,7 +48,7 @@
         </div>
       {/each}
       <div class="adders">
-        {#each bucket.versioning === 'never' ? [false] : [false, true] as isNoncurrent (isNoncurrent)}
+        {#each bucket.versioning === 'off' ? [false] : [false, true] as isNoncurrent (isNoncurrent)}
           {@const add = () => rule.moves.push({ isNoncurrent, days: '', date: '', kept: '', storageClass: classes[0] ?? '' })}
           <Button onclick={add}>{t(isNoncurrent ? 'move_add_old' : 'move_add')}</Button>
         {/each}

@@ -39,7 +39,10 @@
   const now = $derived(document === null ? undefined : stateOf(form.setting, document, bucket))
   $effect(() => void (listed.isOn = now?.isOn))
 
-  $effect(() => void (revision, untrack(load)))
+  $effect(() => {
+    void revision
+    void untrack(load)
+  })
   async function load() {
     await attempt(async () => {
       const found = await api.setting(bucket.name, form.setting)

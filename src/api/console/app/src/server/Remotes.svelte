@@ -15,9 +15,12 @@
   import Tiers from './Tiers.svelte'
 
   const found = asked(async () => {
-    const [remotes, mirrors, sources, tiers] = await Promise.all([api.list(), api.mirrors(), api.sources(), api.tiers()])
-    return { remotes, mirrors, sources, tiers }
+    const [remotes, mirrors, sources] = await Promise.all([api.list(), api.mirrors(), api.sources()])
+    return { remotes, mirrors, sources }
   })
+  /** These come by themselves, because the answer waits for a tier that hangs. */
+  const tiers = asked(api.tiers)
+  const refresh = () => Promise.all([found.ask(), tiers.ask()])
   /** The dialog is open for a new remote if this has none. */
   let opened = $state.raw<{ remote?: api.Remote } | null>(null)
   let question = $state.raw<Question | null>(null)
@@ -26,10 +29,10 @@
   const findings = $state<Record<string, { tone: 'bad' | 'warn'; texts: string[] }>>({})
 
   function usesOf(name: string): string[] {
-    const { mirrors = [], sources = [], tiers = [] } = found.value ?? {}
+    const { mirrors = [], sources = [] } = found.value ?? {}
     const isOwn = ({ remote }: { remote?: string | null }) => remote === name
     return [
-      ...tiers.filter(isOwn).map((tier) => t('remote_use_tier', { name: tier.class })),
+      ...(tiers.value ?? []).filter(isOwn).map((tier) => t('remote_use_tier', { name: tier.class })),
       ...sources.filter(isOwn).map(({ bucket }) => t('remote_use_source', { name: bucket })),
       ...mirrors.filter(isOwn).map(({ bucket }) => t('remote_use_mirror', { name: bucket })),
     ]
@@ -54,6 +57,7 @@
 
   function saved({ name, warnings }: api.Remote) {
     findings[name] = { tone: 'warn', texts: warnings }
+    void tiers.ask()
     return found.ask()
   }
 
@@ -81,6 +85,7 @@
   </ul>
   <div><Button weight="main" onclick={() => (opened = {})}>{t('remote_add')}</Button></div>
 </Card>
-{#if found.value}<Tiers tiers={found.value.tiers} remotes={found.value.remotes} changed={found.ask} />{/if}
+<Waiting answer={tiers} />
+{#if found.value && tiers.value}<Tiers tiers={tiers.value} remotes={found.value.remotes} changed={refresh} />{/if}
 {#if opened}<RemoteDialog remote={opened.remote} changed={saved} close={() => (opened = null)} />{/if}
 {#if question}<Confirm {question} close={() => (question = null)} />{/if}
