@@ -12,7 +12,7 @@ from faulty_proxy import UNRELIABLE, Fault
 from other_stores import STORES
 from payload import KIB, MIB, payload
 from remotes import HEADERS, ON_LOOPBACK, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
-from server import Server
+from server import Server, is_complaint
 from test_backup import backup, successor
 from test_encryption import KEY, sse_c
 from test_iam import code_of
@@ -230,6 +230,11 @@ def test_wrong_bytes_of_the_tier_never_reach_a_client(new_tier):
     assert status_of(lambda: here.get("k")) >= 500
     there.put(name, stored)
     assert here.get("k") == body
+
+    # These errors are expected, and would fail the test when the server stops.
+    errors = [line for line in tier.server.log.read_text().splitlines() if is_complaint(line)]
+    assert errors and all("remote tier" in line for line in errors), errors
+    tier.server.log.write_text("")
 
 
 def test_encrypted_objects_stay_encrypted_and_can_be_copied_and_restored(new_tier):
