@@ -18,7 +18,7 @@ export async function searchContents(folder: string | undefined, conditions: Con
   })
   const hits = (answer?.hits ?? []).map(({ entry, root, context }) => ({ entry: placed(entry as FileEntry, root ?? ''), context }))
   const lines = Object.fromEntries(hits.flatMap(({ entry, context }) => (context ? [[entry.id, context] as const] : [])))
-  const partlySearched = (answer?.partly_searched ?? []).map(({ entry }) => entry.name)
+  const partlySearched = (answer?.partly_searched ?? []).map(({ entry }) => (entry as FileEntry).name)
   return { entries: hits.map(({ entry }) => entry), lines, partlySearched, more: answer?.has_more, isIndexing: answer?.indexing }
 }
 
