@@ -90,7 +90,8 @@ pub fn describe(source: &BucketSource) -> String {
         format!("{objects_done} of {objects_total} objects, {} of {total}", output::bytes(source.bytes_done));
     let state = match source.state {
         SourceState::Complete => {
-            format!("complete; end it with `onggi admin remote source {bucket} --end`, and then the source can go")
+            let end = format!("onggi admin remote source {bucket} --end");
+            format!("complete with {objects_total} objects; end it with `{end}`, and then the source can go")
         }
         SourceState::Ending => "ending".to_owned(),
         _ if source.paused => format!("paused at {progress}"),
