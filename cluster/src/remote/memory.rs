@@ -270,8 +270,8 @@ impl RemoteConnector for MemoryRemote {
 impl RemoteStore for MemoryRemote {
     fn head<'a>(&'a self, key: &'a str, options: &'a ReadOptions) -> RemoteFuture<'a, RemoteHead> {
         Box::pin(self.call("head", move |state| {
-            let (object, range) = state.bucket.read(key, &ReadOptions { range: None, ..options.clone() })?;
-            Ok(RemoteHead { bytes: range.end - range.start, ..object.head })
+            let (object, _) = state.bucket.read(key, &ReadOptions { range: None, ..options.clone() })?;
+            Ok(object.head)
         }))
     }
 

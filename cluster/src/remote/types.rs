@@ -22,13 +22,11 @@ pub struct ReadOptions {
     pub if_match: Option<String>,
     /// It must not be empty. It is cut at the end of the object.
     pub range: Option<Range<u64>>,
-    /// Read this part of a multipart object, in place of a range. Not every store can.
-    pub part: Option<u16>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteHead {
-    /// The size of the whole object, even if a range is read. Only `head` with a part returns the size of that part.
+    /// The size of the whole object, even if a range is read.
     pub bytes: u64,
     /// Usually an MD5 in hex, with `-PARTS` after a multipart upload. Encrypted objects have other values.
     pub etag: String,
@@ -93,7 +91,7 @@ impl RemoteBody {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteWritten {
     pub etag: String,
-    /// `None` if the remote keeps no versions.
+    /// Garage names a version although it keeps none.
     pub version: Option<String>,
 }
 

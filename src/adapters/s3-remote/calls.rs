@@ -24,15 +24,14 @@ impl Client {
         if let Some(etag) = &options.if_match {
             call = call.header("if-match", headers::quoted_etag(etag));
         }
-        match (options.part, &options.range) {
-            (Some(part), _) => Ok(call.query("partNumber", &part.to_string())),
-            (None, Some(range)) if range.is_empty() => Err(headers::invalid_range()),
+        match &options.range {
+            Some(range) if range.is_empty() => Err(headers::invalid_range()),
             // Stores parse positions as signed numbers.
-            (None, Some(range)) if i64::try_from(range.end).is_err() => {
+            Some(range) if i64::try_from(range.end).is_err() => {
                 Ok(call.header("range", format!("bytes={}-", range.start)))
             }
-            (None, Some(range)) => Ok(call.header("range", format!("bytes={}-{}", range.start, range.end - 1))),
-            (None, None) => Ok(call),
+            Some(range) => Ok(call.header("range", format!("bytes={}-{}", range.start, range.end - 1))),
+            None => Ok(call),
         }
     }
 
@@ -42,8 +41,7 @@ impl Client {
         let status = response.status();
         if status.is_success() {
             let (head, _) = response.into_parts();
-            let (object, range) = headers::parse_object(&head, &options)?;
-            return Ok(RemoteHead { bytes: range.end - range.start, ..object });
+            return Ok(headers::parse_object(&head, &options)?.0);
         }
         let is_ambiguous = matches!(status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
         if !is_ambiguous || response.headers().contains_key(MINIO_CODE) {
@@ -56,7 +54,7 @@ impl Client {
         if status == StatusCode::NOT_FOUND && object.head.etag.is_empty() && object.head.bytes == 0 {
             return Err(RemoteError::new(RemoteErrorKind::NotFound, "the remote has only a folder with this name"));
         }
-        Ok(RemoteHead { bytes: object.range.end - object.range.start, ..object.head })
+        Ok(object.head)
     }
 
     async fn get_object(&self, key: &str, options: &ReadOptions) -> RemoteResult<RemoteObject> {

@@ -107,7 +107,6 @@ pub fn parse_object(head: &Parts, options: &ReadOptions) -> RemoteResult<(Remote
         (0..bytes, bytes)
     };
     let expected = match &options.range {
-        _ if options.part.is_some() => range.clone(),
         Some(asked) if asked.start >= bytes => return Err(invalid_range()),
         Some(asked) => asked.start..asked.end.min(bytes),
         None => 0..bytes,

@@ -92,7 +92,7 @@ async fn check_object(store: &dyn RemoteStore) {
     let written = store.put("object", &options, body("012345")).await.unwrap();
     let mut head = store.head("object", &ReadOptions::default()).await.unwrap();
     head.headers.user_metadata.sort();
-    assert_eq!((head.bytes, &head.etag, &head.version), (6, &written.etag, &written.version));
+    assert_eq!((head.bytes, &head.etag), (6, &written.etag));
     assert_eq!(head.headers, options.headers);
     let range = |range| ReadOptions { range: Some(range), if_match: Some(written.etag.clone()), ..Default::default() };
     assert_eq!(read(store, "object", range(1..3)).await.unwrap(), "12");
@@ -111,6 +111,7 @@ async fn check_object(store: &dyn RemoteStore) {
     let changed = ReadOptions { if_match: Some(written.etag.clone()), ..ReadOptions::default() };
     assert_eq!(kind(read(store, "object", changed).await), Some(RemoteErrorKind::PreconditionFailed));
     if store.is_versioned().await.unwrap() {
+        assert!(head.version.is_some() && head.version == written.version);
         let old = ReadOptions { version: written.version.clone(), ..ReadOptions::default() };
         assert_eq!(read(store, "object", old.clone()).await.unwrap(), "012345");
         store.delete("object", old.version.as_deref()).await.unwrap();
@@ -130,9 +131,6 @@ async fn check_upload(store: &dyn RemoteStore) {
     assert_eq!(open.iter().map(|upload| upload.key.as_str()).collect::<Vec<_>>(), [key]);
     assert!(store.complete_upload(key, &upload, &parts).await.unwrap().etag.ends_with("-2"));
     assert!(read(store, key, ReadOptions::default()).await.unwrap() == [&first[..], &b"end"[..]].concat());
-    let second = ReadOptions { part: Some(2), ..ReadOptions::default() };
-    assert_eq!(store.head(key, &second).await.unwrap().bytes, 3);
-    assert_eq!(read(store, key, second).await.unwrap(), "end");
     store.delete(key, None).await.unwrap();
 
     let upload = store.create_upload(key, &PutOptions::default()).await.unwrap();

@@ -17,7 +17,6 @@ pub struct MemoryObject {
     pub body: Bytes,
     pub head: RemoteHead,
     pub tags: Pairs,
-    part_bytes: Vec<u64>,
 }
 
 impl MemoryObject {
@@ -82,14 +81,10 @@ impl Bucket {
             return Err(refused(RemoteErrorKind::PreconditionFailed));
         }
         let bytes = object.head.bytes;
-        let range = match (options.part.map(usize::from), &options.range) {
-            (Some(part), _) if (1..=object.part_bytes.len()).contains(&part) => {
-                let start: u64 = object.part_bytes[..part - 1].iter().sum();
-                start..start + object.part_bytes[part - 1]
-            }
-            (None, Some(range)) if range.start < bytes.min(range.end) => range.start..bytes.min(range.end),
-            (None, None) => 0..bytes,
-            _ => return Err(refused(RemoteErrorKind::InvalidRange)),
+        let range = match &options.range {
+            Some(range) if range.start < bytes.min(range.end) => range.start..bytes.min(range.end),
+            None => 0..bytes,
+            Some(_) => return Err(refused(RemoteErrorKind::InvalidRange)),
         };
         Ok((object, range))
     }
@@ -120,8 +115,7 @@ impl Bucket {
             is_encrypted: false,
             lock: crate::metadata::object::lock::ObjectLock::NONE,
         };
-        let part_bytes = parts.iter().map(|part| part.len() as u64).collect();
-        let object = MemoryObject { body, head, tags: options.tags.clone(), part_bytes };
+        let object = MemoryObject { body, head, tags: options.tags.clone() };
         let versions = self.keys.entry(key.to_owned()).or_default();
         versions.retain(|old| old.id != version);
         versions.push(Version { id: version.clone(), object: Some(object) });
