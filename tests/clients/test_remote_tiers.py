@@ -157,11 +157,12 @@ def test_no_read_fails_while_its_object_moves(new_tier):
     def move_there():
         tier.transition(here)
         tier.wait_for_blobs(5)
-        wait_until("the local bytes may be freed", lambda: admin(tier.server, "status")["sweep"]["waiting"] == 0)
+        wait_until("the other local bytes are freed", lambda: admin(tier.server, "status")["sweep"]["waiting"] <= 1)
 
     def move_back():
         admin(tier.server, "tier", "drain", COLD)
         wait_until("the tier is empty", lambda: tier.status()["blobs"] == 0)
+        wait_until("the other objects of the remote are deleted", lambda: len(tier.remote.place.list_keys()) <= 1)
 
     with ThreadPoolExecutor(len(bodies)) as pool:
         readers = [pool.submit(read, key) for key in list(bodies)[:2]]
@@ -283,6 +284,8 @@ def test_a_backup_stays_whole_and_a_trial_restore_leaves_the_tier_alone(new_tier
     tier.wait_for_blobs(4)
     expected = contents(here.s3, here.bucket)
     backup(live, "create", place)
+    # A backup keeps blobs from being freed for another minute, unless the server restarts.
+    live.restart()
     here.delete("dropped", VersionId=here.head("dropped")["VersionId"])
     tier.wait_for_blobs(3)
     backup(live, "check", place)
