@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 
 use super::web::{PASSWORD, Page, Proof, call, create_user, get, transmit};
 use crate::answer::Answer;
-use crate::http::get as fetch;
-use crate::node::Node;
+use crate::http::{get as fetch, s3};
+use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
 use crate::s3_client::{client_with, pattern};
 
 const MIB: usize = 1 << 20;
@@ -125,6 +125,23 @@ async fn files_are_stored_listed_deleted_and_restored() {
     assert_eq!(ana.send(Method::DELETE, "", &[], b"").await.error(), (409, "conflict".into()), "it is not empty");
     assert_eq!(ana.send(Method::DELETE, "?with_objects=true", &[], b"").await.status, StatusCode::OK);
     assert_eq!(get(&node, ana.page.proof(), "/account/buckets").await.ok(), json!({ "buckets": [] }));
+}
+
+#[tokio::test]
+async fn the_page_shows_the_objects_of_a_source() {
+    let node = Node::start(&["--set", "remotes.allowed_networks=127.0.0.0/8"]);
+    for (path, body) in [("/old", ""), ("/old/2026/a.txt", "a"), ("/old/b.txt", "b")] {
+        assert_eq!(s3(&node, Method::PUT, path, body.as_bytes()).await.status(), StatusCode::OK);
+    }
+    let ana = At::new(&node, "ana", "photos", json!({})).await;
+    let mut add = node.admin_command(ACCESS_KEY, SECRET_KEY, &["remote", "add", "old", &format!("{}/old", node.s3)]);
+    add.env("REMOTE_ACCESS_KEY", ACCESS_KEY).env("REMOTE_SECRET_KEY", SECRET_KEY);
+    assert!(add.output().unwrap().status.success());
+    node.admin_ok(&["remote", "source", "photos", "old", "--paused"]);
+
+    assert_eq!(ana.list(json!({})).await, ["2026/", "b.txt"]);
+    assert_eq!(ana.read("key=2026/a.txt").await.text(), "a");
+    assert_eq!(ana.upload("key=b.txt", b"new").await.error(), (409, "conflict".into()));
 }
 
 #[tokio::test]
