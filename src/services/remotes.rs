@@ -126,11 +126,6 @@ impl RemoteService {
         Ok(TestedRemote { record: self.store_new(record).await?, warnings })
     }
 
-    /// Stores a remote without calling it.
-    pub async fn add_untested(&self, name: &str, new: NewRemote) -> Result<RemoteRecord> {
-        self.store_new(self.new_record(name, new)?).await
-    }
-
     /// Returns the record that `new` describes. It has no id yet.
     pub fn new_record(&self, name: &str, new: NewRemote) -> Result<RemoteRecord> {
         if !is_remote_name(name) {
