@@ -29,7 +29,7 @@ GIVEN_ENDPOINT = os.environ.get("ONGGI_CLIENTS_ENDPOINT")
 
 # Files that take minutes. They start first, because two processes share the files, and neither should have a long one
 # left at the end.
-LONG = ("test_load_balancer.py", "test_key_ranges.py", "test_drive_maestral.py")
+LONG = ("test_load_balancer.py", "test_key_ranges.py", "test_drive_maestral.py", "test_remote_tiers.py")
 
 
 @pytest.hookimpl(trylast=True)
