@@ -126,7 +126,6 @@ class Remote:
             authority.issue_cert("127.0.0.1").configure_cert(tls)
             authority.cert_pem.write_to_path(ca_file)
             options += ["--remote-ca", ca_file]
-        print(f"ONGGI_TEST_SEED={SEED}")
         proxy = stack.enter_context(FaultyProxy(int(store.host.rpartition(":")[2]), SEED, tls))
         keys = {"REMOTE_ACCESS_KEY": store.access_key, "REMOTE_SECRET_KEY": store.secret_key}
         url = f"{proxy.url}/{place.bucket}/{PREFIX}"
