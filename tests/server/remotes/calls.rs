@@ -136,7 +136,8 @@ async fn check_upload(store: &dyn RemoteStore) {
     let upload = store.create_upload(key, &PutOptions::default()).await.unwrap();
     store.abort_upload(key, &upload).await.unwrap();
     store.abort_upload(key, &upload).await.unwrap();
-    assert_eq!(kind(store.list_parts(key, &upload).await), Some(RemoteErrorKind::NoSuchUpload));
+    // SeaweedFS lists no parts for an upload that is gone, and reports that it is gone only when a part arrives.
+    assert_eq!(kind(store.put_part(key, &upload, 1, body("late")).await), Some(RemoteErrorKind::NoSuchUpload));
 }
 
 async fn check_all(store: &dyn RemoteStore, keys: &[&str]) {
