@@ -231,9 +231,7 @@ pub(crate) fn existing(draft: &Draft<'_>, id: RemoteId) -> Decision<RemoteRecord
 /// Keeps the remote from being removed. Refuses the command if it does not exist.
 pub(crate) fn add_use(draft: &mut Draft<'_>, id: RemoteId, used_by: &RemoteUse) -> Decision<()> {
     existing(draft, id)?;
-    if matches!(used_by, RemoteUse::TierOf { .. }) {
-        crate::replication::apply::mirror::check_not_mirror(draft, id)?;
-    }
+    crate::replication::apply::mirror::check_not_mirror(draft, id, used_by)?;
     draft.put(used_by.key(id), &RemoteUseRecord { used_by: used_by.clone() });
     Ok(())
 }

@@ -133,6 +133,13 @@ pub(crate) fn set_job(draft: &mut Draft<'_>, set: &SetSourceJob) -> Decision<Out
     if draft.get::<SourceJob>(&job_key)? != set.expected {
         return Err(Refusal::PreconditionFailed.into());
     }
+    // A job that goes on keeps its use, so nothing can refuse its progress or its end.
+    if let (Some(old), Some(job)) = (&set.expected, &set.job)
+        && old.remote == job.remote
+    {
+        draft.put(job_key, job);
+        return Ok(Outcome::Done);
+    }
     if let Some(old) = &set.expected {
         remote::remove_use(draft, old.remote, &use_of(old))?;
         draft.delete(job_key.clone());

@@ -21,10 +21,8 @@ use crate::replication::mirror::{
 };
 use crate::replication::{DeadLetterRecord, DestinationId, OutboxRecord, Settlement, query};
 
-/// The most uses of one remote that are examined. A remote with that many has one that conflicts.
-const USES_SEARCHED_MAX: usize = 2;
-
 /// Assigns a remote to a bucket, or to none. Refused if the bucket could overwrite objects that serve something else.
+/// That includes its own source, whose objects may be the only copies of its older versions.
 pub(crate) fn assign(draft: &mut Draft<'_>, id: RemoteId, mirror: Option<&MirrorRecord>) -> Decision<Outcome> {
     let Some(mirror) = mirror else {
         draft.delete_if_present(SystemSpace.mirror(id))?;
@@ -36,10 +34,8 @@ pub(crate) fn assign(draft: &mut Draft<'_>, id: RemoteId, mirror: Option<&Mirror
         {
             return Err(in_use(id, &other, format!("the mirror of the bucket {}", known.name)).into());
         }
-        for used_by in remote::uses(draft.view(), other.id, USES_SEARCHED_MAX)? {
-            if !is_source_of(&used_by, mirror) {
-                return Err(in_use(id, &other, used_by.to_string()).into());
-            }
+        if let Some(used_by) = remote::uses(draft.view(), other.id, 1)?.pop() {
+            return Err(in_use(id, &other, used_by.to_string()).into());
         }
     }
     draft.put_mark(SystemSpace.replicated_bucket(mirror.user, mirror.bucket));
@@ -47,18 +43,24 @@ pub(crate) fn assign(draft: &mut Draft<'_>, id: RemoteId, mirror: Option<&Mirror
     Ok(Outcome::Done)
 }
 
-/// Refuses a tier on a remote whose objects the users of a mirrored bucket could overwrite.
-pub(crate) fn check_not_mirror(draft: &Draft<'_>, id: RemoteId) -> Decision<()> {
+/// Refuses a use of a remote whose objects a mirror could overwrite. A bucket may have the mirror of another bucket as
+/// its source.
+pub(crate) fn check_not_mirror(draft: &Draft<'_>, id: RemoteId, used_by: &RemoteUse) -> Decision<()> {
     for other in overlapping(draft, id)? {
-        if let Some(mirror) = mirror_of(draft.view(), other.id)? {
+        if let Some(mirror) = mirror_of(draft.view(), other.id)?
+            && conflicts(used_by, &mirror)
+        {
             return Err(in_use(id, &other, format!("the mirror of the bucket {}", mirror.name)).into());
         }
     }
     Ok(())
 }
 
-fn is_source_of(used_by: &RemoteUse, mirror: &MirrorRecord) -> bool {
-    matches!(used_by, RemoteUse::SourceOf { user, bucket, .. } if (*user, *bucket) == (mirror.user, mirror.bucket))
+fn conflicts(used_by: &RemoteUse, mirror: &MirrorRecord) -> bool {
+    match used_by {
+        RemoteUse::TierOf { .. } => true,
+        RemoteUse::SourceOf { user, bucket, .. } => (*user, *bucket) == (mirror.user, mirror.bucket),
+    }
 }
 
 /// Returns the remotes that have keys in common with this one, including itself.
