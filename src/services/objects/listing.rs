@@ -117,8 +117,8 @@ impl ListingService {
         Ok(at_source.merge_versions(own, limit))
     }
 
-    /// Returns whether exactly this key has a version. It authorizes nobody, because the answer decides
-    /// which key a request is authorized for.
+    /// Returns whether exactly this key has a version, here or at the bucket's source. It authorizes nobody, because the
+    /// answer decides which key a request is authorized for.
     pub async fn has_key(&self, bucket: &BucketName, key: &str) -> Result<bool> {
         let name = bucket.as_str().to_owned();
         let owner = self
@@ -129,12 +129,19 @@ impl ListingService {
             })
             .await?;
         let Some(owner) = owner else { return Ok(false) };
-        let bucket = BucketRef::Name { owner, name: bucket.as_str().to_owned() };
-        let wanted = key.to_owned();
-        let read = self.metadata.read_name(bucket, key, move |view, owner, bucket| {
-            Ok(bucket_view::version(view, owner, bucket, &wanted, VersionSelector::Latest)?.is_some())
-        });
-        Ok(read.await?.is_some_and(|in_range| in_range.found))
+        let read = || {
+            let bucket = BucketRef::Name { owner, name: bucket.as_str().to_owned() };
+            let wanted = key.to_owned();
+            self.metadata.read_name(bucket, key, move |view, owner, bucket| {
+                Ok(bucket_view::version(view, owner, bucket, &wanted, VersionSelector::Latest)?.is_some())
+            })
+        };
+        let Some(in_range) = read().await? else { return Ok(false) };
+        let Some(sourced) = SourcedBucket::new(in_range.owner, &in_range.bucket).filter(|_| !in_range.found) else {
+            return Ok(in_range.found);
+        };
+        Box::pin(self.sources.resolve(&sourced, key, VersionSelector::Latest)).await?;
+        Ok(read().await?.is_some_and(|in_range| in_range.found))
     }
 
     /// Lists multipart uploads in progress, by key and then by age.
