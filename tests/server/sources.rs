@@ -13,7 +13,7 @@ use http::{Method, StatusCode};
 use tempfile::TempDir;
 
 use crate::http::{get, s3};
-use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of};
+use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, onggi};
 use crate::s3_client::{pattern, with_retries};
 
 const BUCKET: &str = "jars";
@@ -47,8 +47,13 @@ impl Store {
     }
 
     fn add_remote(&self, name: &str, other: &Self) {
+        self.add_remote_with(name, other, &["--read-only"]);
+    }
+
+    fn add_remote_with(&self, name: &str, other: &Self, flags: &[&str]) {
         let url = format!("{}/{BUCKET}", other.node.s3);
-        let mut add = self.node.admin_command(ACCESS_KEY, SECRET_KEY, &["remote", "add", name, &url, "--read-only"]);
+        let arguments = [&["remote", "add", name, &url], flags].concat();
+        let mut add = self.node.admin_command(ACCESS_KEY, SECRET_KEY, &arguments);
         let added = add.env("REMOTE_ACCESS_KEY", ACCESS_KEY).env("REMOTE_SECRET_KEY", SECRET_KEY).output().unwrap();
         assert!(added.status.success(), "{}", error_of(&added));
     }
@@ -316,4 +321,50 @@ async fn an_import_and_a_setup_file_set_a_source_only_once() {
     new.node.admin_ok(&["apply", file.to_str().unwrap()]);
     assert_eq!(new.list(None, 10).await, ["index.html"]);
     assert_eq!(s3(&new.node, Method::GET, "/twin/deleted", b"").await.body().as_ref(), b"deleted");
+}
+
+#[tokio::test]
+async fn a_bucket_is_not_mirrored_onto_its_own_source() {
+    let old = Store::with_keys(&["only"]).await;
+    let new = Store::with_keys(&[]).await.take_from(&old);
+    new.add_remote_with("back", &old, &[]);
+    let mirror = ["remote", "mirror", BUCKET, "back", "--deletes"];
+    assert!(new.refusal(&mirror).contains("the source of the bucket jars"));
+    new.source(&["--end", "--force"]);
+    new.node.admin_ok(&mirror);
+    assert!(new.refusal(&["remote", "source", BUCKET, "old"]).contains("the mirror of the bucket jars"));
+
+    new.s3.create_bucket().bucket("twin").send().await.unwrap();
+    new.node.admin_ok(&["remote", "source", "twin", "old", "--paused"]);
+    assert_eq!(s3(&new.node, Method::GET, "/twin/only", b"").await.body().as_ref(), b"only");
+}
+
+#[tokio::test]
+async fn an_import_gives_no_source_to_a_bucket_whose_objects_would_hide_newer_ones() {
+    let old = Store::with_keys(&["changed"]).await;
+    let new = Store::with_keys(&[]).await;
+    let import = |flags: &[&str]| {
+        let arguments = [&["import", &old.node.s3, "--to", &new.node.s3], flags].concat();
+        let mut command = new.node.admin_command(ACCESS_KEY, SECRET_KEY, &arguments);
+        command.env("FROM_ACCESS_KEY", ACCESS_KEY).env("FROM_SECRET_KEY", SECRET_KEY).output().unwrap()
+    };
+    assert!(import(&[]).status.success());
+    old.put("changed", b"newer").await;
+    let refused = import(&["--as-source"]);
+    assert!(!refused.status.success() && error_of(&refused).contains("would hide newer ones"));
+}
+
+#[tokio::test]
+async fn a_key_that_minio_refuses_is_found_at_the_source() {
+    let old = Store::with_keys(&["odd//key"]).await;
+    let folder = TempDir::new().unwrap();
+    let data_dir = folder.path().join("data");
+    let mut command = onggi();
+    command.args(["minio", "server"]).arg(&data_dir);
+    command.args(["--address", "127.0.0.1:0", "--console-address", "127.0.0.1:0"]);
+    command.env("MINIO_ROOT_USER", ACCESS_KEY).env("MINIO_ROOT_PASSWORD", SECRET_KEY).env("HOME", folder.path());
+    command.env("ONGGI_REMOTES_ALLOWED_NETWORKS", "127.0.0.0/8");
+    let new = Store::with_bucket(Node::run(command, &data_dir.join(".onggi")), false).await.take_from(&old);
+    assert_eq!(new.get("odd//key").await, b"odd//key");
+    assert_eq!(new.status(Method::GET, "/odd//other").await, StatusCode::BAD_REQUEST);
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
+use onggi_cluster::ErrorKind as ClusterErrorKind;
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::backup;
 use onggi_cluster::metadata::bucket::BucketRecord;
@@ -207,6 +208,10 @@ fn is_missing(
     range: &BucketRecord,
     key: &str,
 ) -> onggi_cluster::Result<bool> {
+    // A key range that has not got the setting yet would miss no key, and the job would be complete too early.
+    if range.source.is_none() {
+        return Err(onggi_cluster::Error::new(ClusterErrorKind::Conflict, "a key range does not have the source yet"));
+    }
     Ok(lacks_null_version(view, owner, range, key)?
         || external::query::has_bodies_at_source(view, BucketSpace::new(owner, range.id), key)?)
 }
@@ -338,4 +343,23 @@ async fn bring(
     }
     drop(lookup);
     service.fetch(bucket, key).await.map(|()| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_cluster::id::{BucketId, UserId};
+    use onggi_cluster::metadata::view::MemoryView;
+    use onggi_cluster::remote::RemoteId;
+
+    use super::*;
+
+    #[test]
+    fn a_key_range_that_lacks_the_source_stops_the_job() {
+        let owner = UserId::ROOT.key_of(BucketId(1));
+        let view = MemoryView::default();
+        let mut range = BucketRecord::new(BucketId(1), "b".to_owned(), 0);
+        assert!(is_missing(&view, owner, &range, "k").is_err());
+        range.source = Some(BucketSource { id: SourceId(1), remote: RemoteId(1), is_complete: false });
+        assert!(is_missing(&view, owner, &range, "k").unwrap());
+    }
 }

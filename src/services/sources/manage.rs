@@ -37,7 +37,7 @@ const OTHER_SOURCE: &str = "the bucket has another source: end that one first";
 pub struct NewSource {
     pub remote: String,
     pub is_paused: bool,
-    /// Whether to refuse a bucket whose source has ended.
+    /// Whether to refuse a bucket that is not new, because it has objects or its source has ended.
     pub is_first_only: bool,
     /// With `Warn`, the remote is not tested, and the job reports its failures.
     pub on_failure: OnFailure,
@@ -91,7 +91,7 @@ impl SourceService {
     }
 
     pub async fn status(&self, name: &BucketName) -> Result<Option<SourceStatus>> {
-        let (home, _) = self.home_of(name).await?;
+        let (home, ..) = self.home_of(name).await?;
         let Some(job) = self.job(home).await? else { return Ok(None) };
         let id = job.remote;
         let remote = self.metadata.read_system(move |view| remote::remote(view, id)).await?;
@@ -105,13 +105,20 @@ impl SourceService {
         let remote_name = new.remote.clone();
         let remote = self.metadata.read_system(move |view| remote::remote_by_name(view, &remote_name)).await?;
         let remote = remote.ok_or(Error::Refused(Refusal::NoSuchRemote))?.id;
-        let (home, record) = self.home_of(name).await?;
+        let (home, record, is_empty) = self.home_of(name).await?;
         let source = match record.source {
             Some(source) if source.remote == remote => source,
             Some(_) => return Err(conflict(OTHER_SOURCE)),
             None if name.is_drive() => return Err(Error::Refused(Refusal::WrongBucketKind)),
             None if record.has_had_source && new.is_first_only => {
                 return Err(conflict("the source of the bucket has ended; a new one would bring back deleted objects"));
+            }
+            // After an earlier import, the job would skip every object that has changed since, and still be complete.
+            None if !is_empty && new.is_first_only => {
+                return Err(conflict(
+                    "the bucket is not new, and its objects would hide newer ones of the source: import it without a \
+                     source, or accept that with `onggi admin remote source`",
+                ));
             }
             None => self.begin(check, home, name, remote, new.on_failure).await?,
         };
@@ -190,7 +197,7 @@ impl SourceService {
 
     /// Ends the source of a bucket. Unless it is forced, everything must have been fetched.
     pub async fn end(&self, check: &CredentialCheck, name: &BucketName, is_forced: bool) -> Result<()> {
-        let (home, record) = self.home_of(name).await?;
+        let (home, record, _) = self.home_of(name).await?;
         let stored = self.job(home).await?;
         let bucket = SourcedBucket::new(home.owner, &record);
         let without_job = || record.source.map(|source| self.new_job(home, name, source));
@@ -324,10 +331,16 @@ impl SourceService {
         self.metadata.commit(check, home.owner, change).await.map(drop)
     }
 
-    async fn home_of(&self, name: &BucketName) -> Result<(BucketSpace, BucketRecord)> {
+    /// Returns the home of a bucket, its record, and whether the bucket is undivided and has no version of an object.
+    async fn home_of(&self, name: &BucketName) -> Result<(BucketSpace, BucketRecord, bool)> {
         let named = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
-        let in_bucket = self.metadata.read_bucket_of(named.owner, name, |_, _, _| Ok(())).await?;
-        Ok((in_bucket.space(), in_bucket.bucket))
+        let read = self.metadata.read_bucket_of(named.owner, name, |view, owner, home| {
+            let is_whole = home.range.as_ref().is_none_or(|range| range.is_whole());
+            Ok(is_whole && bucket::query::counters(view, owner, home.id)?.versions == 0)
+        });
+        let in_bucket = read.await?;
+        let is_empty = in_bucket.found;
+        Ok((in_bucket.space(), in_bucket.bucket, is_empty))
     }
 
     pub(super) async fn home_record(&self, home: BucketSpace) -> Result<Option<BucketRecord>> {

@@ -14,8 +14,8 @@ pub struct SetSource {
     /// Whether objects are fetched only when clients ask for them.
     #[serde(default)]
     pub paused: bool,
-    /// Whether to refuse a bucket whose source has ended. Setting a source again brings back the objects that were deleted
-    /// here.
+    /// Whether to refuse a bucket that is not new. Objects that a bucket has hide those of its source, and setting a source
+    /// again after its end brings back the objects that were deleted here.
     #[serde(default)]
     pub first_only: bool,
 }
