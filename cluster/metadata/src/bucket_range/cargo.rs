@@ -239,7 +239,7 @@ fn unload_piece(draft: &mut Draft<'_>, space: BucketSpace, piece: Piece) -> Resu
                 let reference_key = OwnerSpace(lender).reference(&Referent::Blob(*blob));
                 let lender = (lender != blob.owner()).then(|| blob.owner());
                 let known = draft.get(&reference_key)?.unwrap_or(ReferenceRecord { count: 0, lender, lent: 0 });
-                draft.put(reference_key, &ReferenceRecord { count: known.count + 1, ..known });
+                references::correct(draft, space.owner, *blob, ReferenceRecord { count: known.count + 1, ..known })?;
             }
         }
         Content::Blob { blob, .. } => {

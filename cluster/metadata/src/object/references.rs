@@ -152,6 +152,25 @@ pub(crate) fn end_loan(draft: &mut Draft<'_>, owner: OwnerKey, blob: BlobId) -> 
     }
 }
 
+/// Replaces the record of a chunked blob after a recovery has discarded entries. A count of 0 deletes it.
+pub(crate) fn correct(draft: &mut Draft<'_>, owner: OwnerKey, blob: BlobId, new: ReferenceRecord) -> Result<()> {
+    let key = OwnerSpace(owner).reference(&Referent::Blob(blob));
+    let is_counted = |reference: &ReferenceRecord| reference.count > 0 && reference.lender.is_none();
+    let was_counted = draft.get::<ReferenceRecord>(&key)?.as_ref().is_some_and(is_counted);
+    // The number of blobs decides whether a tier can be removed. Their bytes are only shown, and are not known here.
+    match (was_counted, is_counted(&new)) {
+        (false, true) => tier::usage::add(draft, owner, blob, 0)?,
+        (true, false) => tier::usage::remove(draft, owner, blob, 0)?,
+        (false, false) | (true, true) => {}
+    }
+    if new.count == 0 {
+        draft.delete(key);
+    } else {
+        draft.put(key, &new);
+    }
+    Ok(())
+}
+
 /// Decrements the reference count. Returns the deleted record if that was the last reference.
 fn decrement_count(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<Option<ReferenceRecord>> {
     let key = OwnerSpace(owner).reference(referent);

@@ -1,6 +1,7 @@
 //! Counts the blobs that each owner key has in each remote tier. A blob counts once, under the key in its id.
 //! Cost: a few rows are read and one is written when such a blob gains its first or loses its last reference.
 //! Invariant: the counts are the sums over the referenced blobs of the key, and the row exists only while there are any.
+//! After a recovery has discarded entries, only the numbers of blobs are exact.
 
 use super::TierId;
 use crate::apply::Draft;

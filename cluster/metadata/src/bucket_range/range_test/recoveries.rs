@@ -26,6 +26,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::test_group::{GROUP, voters};
 use crate::testing::put_object;
+use crate::tier::{TierId, usage};
 
 const NAMES: [&str; 8] = ["a", "b", "g", "h", "n", "o", "x", "y"];
 const ROUND: u64 = 2;
@@ -279,4 +280,34 @@ fn the_return_of_an_unknown_loan_stops_a_group_unless_entries_were_discarded() {
     groups.change_recovery(&[home.owner], RecoveryChange::EntriesDiscarded);
     assert_eq!(groups.commit_range(home.owner, deliver), Outcome::Delivered { through: 1 });
     assert_eq!(Rows::check(&groups).referenced_blobs(), BTreeSet::from([blob.created_ms()]));
+}
+
+#[test]
+fn a_tier_counts_the_blobs_that_the_recount_of_loans_adds_or_removes() {
+    let tier = TierId(1);
+    let lent_and_deleted = || {
+        let mut groups = Groups::new(true);
+        let home = groups.home;
+        groups.split(Edge::Upper, at("m"));
+        groups.keep_checkpoints();
+        groups.try_put("a", |blob| NewContent::in_volume(blob.moved_to(tier.remote_volume()), 100, 10));
+        groups.copy("a", "x");
+        groups.delete(home, "a", VersionSelector::Latest);
+        groups
+    };
+    let mut seen = BTreeSet::new();
+    for checkpoint in 0..lent_and_deleted().checkpoints() {
+        let mut groups = lent_and_deleted();
+        let keys = groups.keys();
+        groups.discard_entries(checkpoint);
+        groups.settle_messages(&keys);
+        groups.reconcile_bucket(&keys);
+        groups.recount_loans(&keys);
+
+        let referenced = Rows::check(&groups).referenced_blobs().len() as u64;
+        let count = |key: &OwnerKey| usage::usage(groups.view(*key), &[*key]).unwrap().get(tier).blobs;
+        assert_eq!(keys.iter().map(count).sum::<u64>(), referenced, "discarded from command {checkpoint} on");
+        seen.insert(referenced);
+    }
+    assert_eq!(seen, BTreeSet::from([0, 1]));
 }

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BlobId, OwnerKey};
 use crate::key::{self, Key, OwnerSpace, OwnerTableKey, Referent};
-use crate::object::ReferenceRecord;
+use crate::object::{ReferenceRecord, references};
 use crate::replication::query::rows;
 use crate::view::MetadataView;
 
@@ -117,9 +117,5 @@ pub(super) fn set(draft: &mut Draft<'_>, owner: OwnerKey, &LoanCount { blob, len
     let reference_key = OwnerSpace(owner).reference(&Referent::Blob(blob));
     let own = draft.get::<ReferenceRecord>(&reference_key)?.map_or(0, |reference| reference.count - reference.lent);
     let lender = (owner != blob.owner()).then(|| blob.owner());
-    match own + lent {
-        0 => draft.delete(reference_key),
-        count => draft.put(reference_key, &ReferenceRecord { count, lender, lent }),
-    }
-    Ok(())
+    references::correct(draft, owner, blob, ReferenceRecord { count: own + lent, lender, lent })
 }
