@@ -274,6 +274,24 @@ def test_encrypted_objects_stay_encrypted_and_can_be_copied_and_restored(new_tie
     tier.wait_for_blobs(0)
 
 
+def test_a_copy_that_expires_while_its_tier_is_down_does_not_cost_the_tier_its_blob(new_tier):
+    tier = new_tier("minio")
+    here, there, proxy = Place.create(tier.server.endpoint), tier.remote.place, tier.remote.proxy
+    here.put("k", SECRET, StorageClass=COLD)
+    tier.wait_for_blobs(1)
+    names = there.list_keys()
+    here.s3.restore_object(**here.name("k"), RestoreRequest={"Days": 1000})
+    wait_until("the copy is back", lambda: 'ongoing-request="false"' in here.head("k")["Restore"])
+
+    proxy.go_down()
+    here.s3.restore_object(**here.name("k"), RestoreRequest={"Days": 1})
+    wait_until("the job has found the tier down", lambda: "could not move the bytes" in tier.server.log.read_text())
+    assert (tier.status()["blobs"], here.get("k")) == (1, SECRET)
+    proxy.heal()
+    wait_until("the copy has expired", lambda: "Restore" not in here.head("k"))
+    assert (there.list_keys(), here.get("k")) == (names, SECRET)
+
+
 def test_a_backup_stays_whole_and_a_trial_restore_leaves_the_tier_alone(new_tier, stack, tmp_path):
     tier = new_tier("garage")
     live, there, place = tier.server, tier.remote.place, tmp_path / "backups"

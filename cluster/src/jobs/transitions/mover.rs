@@ -170,12 +170,16 @@ impl Mover {
         Ok(false)
     }
 
-    /// Goes back to the archived content if all of it can still be read. Otherwise the restored copy is moved again.
+    /// Goes back to the archived content once all of it was read. If it is lost, the restored copy is moved again.
     async fn expire(&self, task: &Task, found: VersionToMove) -> Result<()> {
         let mut verified = found.record.archived().cloned();
         for piece in found.archived {
             let _buffer = self.buffers.acquire_many(buffer_mib(&piece)).await;
             if let Err(error) = self.data.verify(&piece.content, piece.bytes).await {
+                // A tier that is down still has its blobs, and they may be the only intact ones.
+                if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt) {
+                    return Err(error);
+                }
                 tracing::warn!(%error, version = %task.row.version, "a restored version is stored in its class again");
                 verified = None;
                 break;
