@@ -14,6 +14,7 @@ from payload import KIB, payload
 from remotes import admin
 from test_import import Move
 from test_named_keys import start
+from test_replication import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -73,6 +74,32 @@ def test_a_policy_sees_the_class_of_a_put_and_of_a_form(server):
         post = requests.post(url, data={"key": "form", "x-amz-storage-class": name}, files={"file": b"x"}, **trust)
         assert [put.status_code, post.status_code] == statuses
     assert [class_of(s3, "forms", key) for key in ("put", "form")] == ["GLACIER_IR"] * 2
+
+
+def test_the_right_to_restore_alone_does_not_change_the_class(server):
+    s3 = server.endpoint.boto3()
+    s3.create_bucket(Bucket="thawed")
+    s3.put_object(Bucket="thawed", Key="k", Body=b"1", StorageClass="GLACIER")
+    statements = []
+
+    def allow(action, **more):
+        statements.append({"Effect": "Allow", "Principal": "*", "Action": action, "Resource": "arn:aws:s3:::thawed/*", **more})
+        s3.put_bucket_policy(Bucket="thawed", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements}))
+
+    def restore(content=""):
+        url, document = f"{server.endpoint.url}/thawed/k?restore", f"<RestoreRequest>{content}</RestoreRequest>"
+        return requests.post(url, data=document, verify=str(server.endpoint.ca_file), timeout=60).status_code
+
+    allow("s3:GetObject")
+    assert restore("<Days>1000</Days>") == 403
+    allow("s3:RestoreObject")
+    assert [restore(), restore("<Days>1000</Days>")] == [403, 202]
+    wait_until("the copy is back", lambda: "expiry-date" in s3.head_object(Bucket="thawed", Key="k")["Restore"])
+    allow("s3:PutObject", Condition={"StringEquals": {"s3:x-amz-storage-class": "GLACIER"}})
+    assert restore() == 403
+    allow("s3:PutObject", Condition={"StringEquals": {"s3:x-amz-storage-class": "STANDARD"}})
+    assert restore() == 202
+    wait_until("the class has changed", lambda: class_of(s3, "thawed", "k") == "STANDARD")
 
 
 def test_the_setup_file_sets_a_default_and_an_import_keeps_the_classes(server, https_server, tmp_path):

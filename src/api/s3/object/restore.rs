@@ -1,12 +1,14 @@
 //! RestoreObject, and the state of a restore in headers and listings (docs/s3/storage-classes.md).
 
 use http::{HeaderMap, HeaderName, StatusCode};
-use onggi_cluster::metadata::object::VersionRecord;
+use onggi_cluster::metadata::object::{StorageClass, VersionRecord};
 use onggi_cluster::metadata::transition::RestoreStatus;
 use onggi_formats::http::timestamp::{http_date, iso_8601};
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
+use onggi_services::access::policy::{Action, Facts};
 
+use crate::authorize;
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
@@ -27,11 +29,18 @@ const DAYS_MAX: u32 = 30_000;
 /// The speeds that Amazon S3 offers. Every restore begins at once here.
 const SPEEDS: [&str; 3] = ["Expedited", "Standard", "Bulk"];
 
-pub async fn restore_object(services: &Services, request: Request) -> Result<Reply> {
+pub async fn restore_object(services: &Services, mut request: Request) -> Result<Reply> {
     let target = request.object()?;
     let version = request.version()?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let days = parse_days(&document)?;
+    if days.is_none() {
+        // This changes the class and overrides the owner's lifecycle rules, which `s3:RestoreObject` alone does not allow.
+        let mut facts = Facts::default();
+        facts.add("s3:x-amz-storage-class", StorageClass::Standard.as_str());
+        let actor = (&mut request.principal, request.restricted.as_ref());
+        authorize::reauthorize(services, actor, &facts, &[Action::PutObject])?;
+    }
     let short_day = services.lifecycle.short_day();
     let was_restored = services.objects.restore(&request.principal, &target, version, days, short_day).await?;
     Ok(reply::empty(if was_restored { StatusCode::OK } else { StatusCode::ACCEPTED }))
