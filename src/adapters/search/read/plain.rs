@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{EUC_KR, Encoding, ISO_2022_JP, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251};
+use encoding_rs::{BIG5, EUC_KR, Encoding, ISO_2022_JP, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251};
 
 use crate::read::{HEAD_BYTES, Text};
 
@@ -143,12 +143,14 @@ fn guess(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encoding
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(&sample, is_whole && sample.len() < SAMPLE_BYTES_MAX);
     let guessed = detector.guess(None, Utf8Detection::Deny);
-    // One or two Korean words are too little for the detector. Russian in capitals has the same bytes.
-    if guessed.is_single_byte() && guessed != WINDOWS_1251 && non_ascii < 16 && is_korean(&sample) {
-        EUC_KR
+    // One or two Korean words are too little for the detector. Russian in capitals has the same bytes, and Big5 has
+    // the bytes of CP949's rare syllables only in its extension for Hong Kong.
+    let may_be_korean = if guessed == BIG5 {
+        sample.iter().any(|byte| (0x81..=0xA0).contains(byte)) && !EUC_KR.decode_without_bom_handling(&sample).1
     } else {
-        guessed
-    }
+        guessed.is_single_byte() && guessed != WINDOWS_1251 && is_korean(&sample)
+    };
+    if may_be_korean && non_ascii < 16 { EUC_KR } else { guessed }
 }
 
 /// Returns whether all that is outside ASCII are words of two or more Hangul syllables in KS X 1001.
@@ -161,7 +163,7 @@ fn is_korean(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use encoding_rs::{BIG5, GBK, SHIFT_JIS, WINDOWS_1250, WINDOWS_1252};
+    use encoding_rs::{GBK, SHIFT_JIS, WINDOWS_1250, WINDOWS_1252};
 
     use super::*;
 
@@ -194,6 +196,7 @@ mod tests {
         for (encoding, written) in [
             (EUC_KR, korean),
             (EUC_KR, "id,서울"),
+            (EUC_KR, "옹기 똠"),
             (WINDOWS_1252, western),
             (WINDOWS_1252, "café"),
             (WINDOWS_1252, "INFORMAÇÕES DA OPERAÇÃO"),
