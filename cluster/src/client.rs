@@ -61,6 +61,17 @@ pub(crate) use system_replica::{ProcessReplicas, SystemReplica};
 /// renames would never end.
 const ENTRIES_MAX: usize = 100_000;
 
+/// The cause of the error of `MetadataClient::require_level`.
+#[derive(Debug, thiserror::Error)]
+#[error("this requires the new release on all machines of the cluster")]
+pub struct NeedsUpgrade;
+
+impl NeedsUpgrade {
+    pub fn is_cause_of(error: &Error) -> bool {
+        std::error::Error::source(error).is_some_and(|source| source.is::<Self>())
+    }
+}
+
 /// The part of the key space that a read is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
@@ -276,7 +287,7 @@ impl MetadataClient {
         if self.level() >= level || Box::pin(self.has_reached_level(level)).await {
             Ok(())
         } else {
-            Err(Error::new(ErrorKind::Unavailable, "this requires the new release on all machines of the cluster"))
+            Err(Error::from_source(ErrorKind::Unavailable, NeedsUpgrade))
         }
     }
 

@@ -4,6 +4,7 @@
 use http::header::{ALLOW, LAST_MODIFIED, RETRY_AFTER};
 use http::{HeaderName, HeaderValue};
 use onggi_admission::Overload;
+use onggi_cluster::client::NeedsUpgrade;
 use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::object::VersionRecord;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -287,6 +288,10 @@ fn digest_mismatch_error(digest: Digest) -> S3Error {
 fn from_error_kind(error: &Error) -> S3Error {
     error.log_if_unavailable();
     match error.kind() {
+        ErrorKind::Unavailable if matches!(error, Error::Cluster(cause) if NeedsUpgrade::is_cause_of(cause)) => {
+            let message = "This request requires the new release on all machines of the cluster.";
+            S3Error { message: message.into(), ..retry_later(ErrorCode::ServiceUnavailable) }
+        }
         ErrorKind::Unavailable => retry_later(ErrorCode::ServiceUnavailable),
         ErrorKind::Overloaded => retry_later(ErrorCode::SlowDown),
         ErrorKind::Full => S3Error::new(ErrorCode::InsufficientStorage),
@@ -317,6 +322,7 @@ fn retry_later(code: ErrorCode) -> S3Error {
 mod tests {
     use crate::error::S3Error;
     use http::header::RETRY_AFTER;
+    use onggi_cluster::client::NeedsUpgrade;
     use onggi_cluster::id::BucketId;
     use onggi_cluster::metadata::outcome::Refusal;
     use onggi_services::{BucketName, Error};
@@ -328,6 +334,14 @@ mod tests {
             assert_eq!(error.code.status().as_u16(), 503);
             assert!(error.headers.iter().any(|(name, _)| *name == RETRY_AFTER));
         }
+    }
+
+    #[test]
+    fn a_request_that_needs_an_upgrade_says_so() {
+        let cause = onggi_cluster::Error::from_source(onggi_cluster::ErrorKind::Unavailable, NeedsUpgrade);
+        let error = S3Error::from(Error::Cluster(cause));
+        assert_eq!(error.code.status().as_u16(), 503);
+        assert!(error.message.contains("new release"), "{}", error.message);
     }
 
     #[test]
