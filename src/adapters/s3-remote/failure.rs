@@ -80,6 +80,8 @@ impl ErrorResponse {
             | (_, 408) => Kind::Unavailable,
             ("ExpiredToken" | "InvalidToken", _) | (_, 401 | 403) => Kind::Denied,
             ("NotImplemented" | "MethodNotAllowed", _) | (_, 501) => Kind::Unsupported,
+            // Backblaze B2 refuses tags in this way.
+            ("InvalidArgument", _) if self.message.starts_with("Unsupported header") => Kind::Unsupported,
             (_, 300..=399 | 404) | ("", 400..=499) => Kind::Misconfigured,
             (_, 400..=499) => Kind::Rejected,
             _ => Kind::Unavailable,

@@ -141,6 +141,17 @@ async fn errors_have_their_kinds_and_no_redirect_is_followed() {
 }
 
 #[tokio::test]
+async fn a_header_that_backblaze_lacks_is_unsupported() {
+    let message = "Unsupported header 'x-amz-tagging' received for this API call.";
+    let refusal = format!("<Error><Code>InvalidArgument</Code><Message>{message}</Message></Error>");
+    let (store, _) = serve(&[response(400, "", &refusal), error(400, "InvalidArgument")]).await;
+    for expected in [Kind::Unsupported, Kind::Rejected] {
+        let written = store.put("k", &PutOptions::default(), RemoteBody::from_bytes("x".into())).await;
+        assert_eq!(kind(written), Some(expected));
+    }
+}
+
+#[tokio::test]
 async fn a_completion_can_fail_after_its_status() {
     let done = " \n<CompleteMultipartUploadResult><ETag>&quot;abc-1&quot;</ETag></CompleteMultipartUploadResult>";
     let (store, _) = serve(&[error(200, "InternalError"), response(200, "", "  "), response(200, "", done)]).await;
