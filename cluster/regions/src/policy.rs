@@ -31,8 +31,8 @@ const CHECKS_TIME_MAX: Duration = Duration::from_secs(5);
 
 const CHECKS_AT_ONCE: usize = 8;
 
-pub const WITHHELD_TEXT: &str = "the lifecycle rules and the policy that have MinIO's meaning do not apply there until \
-    all machines of the region are upgraded";
+pub const WITHHELD_TEXT: &str = "lifecycle rules with transitions, and rules and policies with MinIO's meaning, do not \
+    apply there until all machines of the region are upgraded";
 
 /// Why a destination is not known to have the policy of its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
