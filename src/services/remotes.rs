@@ -14,6 +14,7 @@ use onggi_cluster::metadata::remote::{
 };
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::tier::{self, TierRecord};
 use onggi_cluster::remote::{RemoteStore, Remotes};
 use onggi_outbound::has_certificate;
 
@@ -164,7 +165,7 @@ impl RemoteService {
         }
         if new.settings.endpoint != old.settings.endpoint
             && !self.uses(old.id).await?.is_empty()
-            && let Err(fault) = trial::compare(&self.remotes, &old, &new).await
+            && let Err(fault) = trial::compare(&self.remotes, &old, &new, &self.tier_directories(old.id).await?).await
         {
             // A source or a tier must never be read from a store that may lack its objects.
             if on_failure == OnFailure::Refuse {
@@ -178,6 +179,11 @@ impl RemoteService {
             self.commit(RemoteChange::UpdateRemote { remote: id, revision, settings, is_read_only }).await?;
         }
         Ok(TestedRemote { record: self.by_name(name).await?, warnings })
+    }
+
+    async fn tier_directories(&self, id: RemoteId) -> Result<Vec<String>> {
+        let tiers = self.metadata.read_system(tier::tiers).await?.tiers;
+        Ok(tiers.iter().filter(|tier| tier.remote() == Some(id)).filter_map(TierRecord::directory).collect())
     }
 
     /// Returns the record after an update. It equals `old` if the update changes nothing.

@@ -110,6 +110,32 @@ async fn the_key_the_limit_and_the_address_can_change() {
     assert_done(&with_key(&node, &other_key, &moved));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_address_needs_the_blobs_of_a_tier_and_not_its_marks() {
+    let remote = start_remote(&[]).await;
+    let other = start_remote(&[]).await;
+    let node = Node::start(&LOCAL);
+    assert_done(&with_key(&node, &new_key(&remote, &[]), &["add", "far", &format!("{}/cold", remote.s3)]));
+    node.admin_ok(&["remote", "tier", "COLD", "far"]);
+    let tiers = node.admin_json(&["tier", "list"]);
+    let directory = tiers["tiers"][0]["prefix"].as_str().unwrap().trim_end_matches('/');
+    let put = async |store: &Node, key: &str, body: &'static [u8]| {
+        assert!(s3(store, Method::PUT, &format!("/cold/{key}"), body).await.status().is_success());
+    };
+    let mark = format!("{directory}-marks/first");
+    let blob = format!("{directory}/blob");
+    put(&remote, &mark, b"").await;
+    put(&remote, &blob, b"clay").await;
+    put(&other, &mark, b"").await;
+
+    let key = new_key(&other, &[]);
+    let moved = ["update", "far", "--new-key", "--url", &format!("{}/cold", other.s3)];
+    assert_refused(&with_key(&node, &key, &moved), "copy them there first");
+    put(&other, &blob, b"clay").await;
+    put(&remote, &format!("{directory}-marks/after-the-copy"), b"").await;
+    assert_done(&with_key(&node, &key, &moved));
+}
+
 /// Writes the object `cold/a`.
 async fn put_object(remote: &Node) {
     assert!(s3(remote, Method::PUT, "/cold/a", b"clay").await.status().is_success());
