@@ -186,13 +186,16 @@ impl BucketDraft<'_, '_> {
         }))
     }
 
-    /// Removes a version as if it had never been here: without an event, and whatever its lock is.
+    /// Removes a version as if it had never been here: without an event, and whatever its lock is. Nobody has deleted
+    /// it, so mirrors keep what they have of the key.
     pub(crate) fn withdraw(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
         let was_latest = self.object(key)?.is_some_and(|object| object.version == record.version);
         self.unlink(key, record)?;
         if was_latest {
             self.promote(key, record.version)?;
-            self.enqueue_for_mirrors(key)?;
+            if self.object(key)?.is_some() {
+                self.enqueue_for_mirrors(key)?;
+            }
         }
         Ok(())
     }

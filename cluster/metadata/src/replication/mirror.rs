@@ -9,7 +9,7 @@ use crate::field::{Field, Record};
 use crate::id::{BucketId, UserId, VersionId};
 use crate::key::{self, BucketKey, BucketSpace, Key, ReplicationKey, SystemSpace};
 use crate::object::command::VersionSelector;
-use crate::object::{self, Pairs, VersionKind, VersionRecord};
+use crate::object::{self, Content, Pairs, VersionKind, VersionRecord, external};
 use crate::remote::RemoteId;
 use crate::replication::query::rows;
 use crate::replication::{Destination, DestinationId, ReplicationRecord, ReplicationRule, Settlement};
@@ -94,7 +94,7 @@ pub enum Checks {
 /// What a mirror should have under a key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Wanted {
-    /// The rules say nothing about the key, so the remote keeps what it has.
+    /// The rules say nothing about the key, or its bytes are not here yet. The remote keeps what it has.
     Anything,
     /// The key is deleted. `marker` is `NO_VERSION` if there is no delete marker.
     Absent {
@@ -171,12 +171,35 @@ pub fn wanted(
                 return Ok(Wanted::Absent { marker: marker.version });
             }
             match hidden_object(view, space, key)? {
-                Some(hidden) if rules.mirrors(id, key, &hidden.kind) => Wanted::Hidden(Box::new(hidden)),
+                Some(hidden) if is_sent(view, space, rules, id, key, &hidden)? => Wanted::Hidden(Box::new(hidden)),
                 _ => Wanted::Anything,
             }
         }
-        Some(latest) if rules.mirrors(id, key, &latest.kind) => Wanted::Latest(Box::new(latest)),
+        Some(latest) if is_sent(view, space, rules, id, key, &latest)? => Wanted::Latest(Box::new(latest)),
         Some(_) => Wanted::Anything,
+    })
+}
+
+/// Returns whether the mirror gets this version now, if it is the latest one. A version whose bytes are at the source of
+/// the bucket waits for them. It may still be withdrawn, and a row that outlived it would be taken for a delete.
+pub(crate) fn is_sent(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    rules: &ReplicationRecord,
+    id: DestinationId,
+    key: &str,
+    version: &VersionRecord,
+) -> Result<bool> {
+    if !rules.mirrors(id, key, &version.kind) {
+        return Ok(false);
+    }
+    let VersionKind::Object(object) = &version.kind else { return Ok(true) };
+    Ok(match &object.content {
+        Content::External { body } => body.remote.is_none(),
+        Content::Parts { .. } if version.is_null => {
+            !external::query::of_version(view, space, key, version.version, 1)?.iter().any(|body| body.is_at_source)
+        }
+        Content::Empty | Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => true,
     })
 }
 

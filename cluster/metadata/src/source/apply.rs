@@ -45,18 +45,24 @@ pub(crate) fn adopt_version(draft: &mut Draft<'_>, owner: OwnerKey, adopt: &Adop
         None if bucket.has_object_at_source(key)? => None,
         None => return Err(Refusal::PreconditionFailed.into()),
     };
+    // Without the rules, the import queues nothing. A version with a body is queued when its bytes have arrived.
+    let rules = bucket.rules.take();
     external::apply::import_version(&mut bucket, &adopt.version, Some(source.remote))??;
+    bucket.rules = rules;
 
     let found = object::query::version(bucket.draft.view(), owner, adopt.bucket, key, VersionSelector::Null)?;
     let (mut record, _) = found.ok_or(Refusal::PreconditionFailed)?;
     if let Some(old) = replaced {
         keep_local_changes(old, &mut record);
     }
-    // A version with a body is queued for other regions when its bytes have arrived.
-    if matches!(&record.kind, VersionKind::Object(object) if object.content == Content::Empty) {
+    let is_empty = matches!(&record.kind, VersionKind::Object(object) if object.content == Content::Empty);
+    if is_empty {
         bucket.enqueue_filled_in(key, &mut record)?;
     }
     bucket.replace_in_place(key, &record)?;
+    if is_empty {
+        bucket.enqueue_for_mirrors(key)?;
+    }
     // The object exists already, so the bucket's quota does not stop it. This copy of the record is not written.
     bucket.record.quota_bytes = None;
     bucket.close(None)?;

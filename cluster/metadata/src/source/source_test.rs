@@ -16,6 +16,7 @@ use crate::object::{self, VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::remote::RemoteId;
+use crate::replication::{self, Destination, DestinationId, RefillOutbox, ReplicationRule, RuleFilter, SetReplication};
 use crate::source::{AdoptVersion, BucketSource, ForgetVersion, SetSource, SourceId, query};
 use crate::test_group::{TestGroup, owner};
 use crate::testing::put_object;
@@ -239,4 +240,42 @@ fn marks_are_cleared_only_after_their_source_has_ended() {
     scenario.delete(VersionSelector::Latest);
     assert_eq!(scenario.commit(OwnerChange::DeleteBucket { bucket: BUCKET }), Outcome::Done);
     assert_eq!(marked(&scenario), None);
+}
+
+/// The mirror may have the last copy of an object that the source never delivers.
+#[test]
+fn a_mirror_gets_no_row_for_a_version_until_its_bytes_are_here() {
+    let mirror = DestinationId(1);
+    let rows =
+        |scenario: &Scenario| replication::query::outbox(&scenario.0.records, space(), mirror, None, 10).unwrap().len();
+    let mut scenario = Scenario::new(Versioning::Never);
+    let rule = ReplicationRule {
+        id: "all".to_owned(),
+        priority: 1,
+        enabled: true,
+        filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
+        destination: Destination::of_remote("far"),
+        account: None,
+        storage_class: None,
+        owner_translated: false,
+        delete_markers: Some(true),
+        existing_objects: None,
+        replica_modifications: None,
+    };
+    let set = SetReplication { bucket: BUCKET, role: String::new(), rules: vec![rule] };
+    assert_eq!(scenario.0.commit(OwnerChange::SetReplication(set)), Outcome::Done);
+    for (modified_ms, parts) in [(1, &[] as &[u16]), (2, &[1, 2])] {
+        let version = external::tests::version("k", modified_ms, parts);
+        let adopt = AdoptVersion { bucket: BUCKET, source: SOURCE, replaces: None, version };
+        assert_eq!(scenario.0.commit(OwnerChange::AdoptVersion(adopt)), Outcome::Done);
+        let begin = RefillOutbox::Begin { destination: mirror, with_replicas: true };
+        for refill in [begin, RefillOutbox::Step { destination: mirror, versions: 10 }] {
+            scenario.0.commit(OwnerChange::RefillOutbox { bucket: BUCKET, refill });
+        }
+        assert_eq!(scenario.forget(scenario.latest().version), Outcome::Done);
+        assert_eq!(rows(&scenario), 0);
+    }
+    assert_eq!(scenario.adopt(), Outcome::Done);
+    assert_eq!(scenario.0.commit(scenario.settlement()), Outcome::Done);
+    assert_eq!(rows(&scenario), 1);
 }

@@ -7,10 +7,12 @@ use onggi_metadata::id::VersionId;
 use onggi_metadata::lifecycle::{
     Expiration, ExpireVersions, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle,
 };
-use onggi_metadata::object::Pairs;
+use onggi_metadata::object::external::{ExternalContent, ImportedObject, ImportedVersion};
+use onggi_metadata::object::import::{Origin, OriginId};
+use onggi_metadata::object::{Pairs, StorageClass};
 use onggi_metadata::outcome::Refusal;
-use onggi_metadata::replication::mirror::{self, MirrorRecord};
-use onggi_metadata::replication::{DestinationId, OutboxCounts, RefillOutbox};
+use onggi_metadata::replication::mirror::{self, Checks, MirrorRecord, MirrorResult, SettleMirror};
+use onggi_metadata::replication::{DestinationId, OutboxCounts, RefillOutbox, Settlement};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -438,5 +440,76 @@ async fn rows_and_checks_move_with_their_names() {
     assert_eq!(local.len(), 4);
     until("the remote differs", async || mirrored.at_remote() == local).await;
     mirrored.drained().await;
+    mirrored.region.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_is_left_out_does_not_arrive_empty() {
+    let mirrored = Mirrored::started(PLAIN, true).await;
+    mirrored.remote.insert("k", Bytes::from_static(b"the last copy"));
+    let content = ExternalContent {
+        bytes: 0,
+        locator: Bytes::new(),
+        is_encrypted: false,
+        is_etag_md5: false,
+        left_out: Some("its size is not known".to_owned()),
+        upload: UploadId([1; 16]),
+        parts: Vec::new(),
+        sealed: None,
+    };
+    let object = ImportedObject {
+        etag: ETag { md5: [1; 16], parts: None },
+        checksum: None,
+        headers: ObjectHeaders::default(),
+        tags: Vec::new(),
+        lock: ObjectLock::NONE,
+        storage_class: StorageClass::default(),
+        sealed_key: None,
+        content,
+    };
+    let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Null };
+    let versions = vec![ImportedVersion { key: "k".to_owned(), origin, object: Some(object) }];
+    mirrored.attempt(OwnerChange::ImportVersions { bucket: PLAIN, versions }).await;
+    mirrored.drained().await;
+    assert_eq!(mirrored.counts().await.0.dead_letters, 1);
+    assert_eq!(mirrored.remote.calls("put"), 0);
+    mirrored.region.stop().await;
+}
+
+/// A PUT of the deleted object may still be on its way, and the next object of the key needs no checks of its own.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_is_deleted_while_it_waits_is_checked_even_if_deletes_do_not_follow() {
+    let mirrored = Mirrored::new(PLAIN, 0).await;
+    mirrored.set_rule(false).await;
+    mirrored.put("k", 1).await;
+    mirrored.delete("k", VersionSelector::Latest).await;
+    mirrored.region.begin_to_send(Arc::new(NoRegions));
+    mirrored.drained().await;
+    let space = mirrored.space();
+    let read = move |view: &dyn MetadataView| mirror::checks(view, space, ID, None, 10);
+    let checks = mirrored.region.cluster.metadata().read(Route::Owner(owner()), read).await.expect("reads");
+    assert_eq!(checks.iter().map(|(_, check)| check.key.as_str()).collect::<Vec<_>>(), ["k"]);
+    mirrored.region.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_a_rewritten_key_may_have_replaced_is_sent_again() {
+    let mirrored = Mirrored::new(PLAIN, 0).await;
+    mirrored.set_rule(true).await;
+    for key in ["a/b", "/a//b", "c//d"] {
+        mirrored.put(key, 1).await;
+    }
+    let space = mirrored.space();
+    let metadata = mirrored.region.cluster.metadata();
+    let read = move |view: &dyn MetadataView| replication::query::outbox(view, space, ID, None, 10);
+    let mut results = Vec::new();
+    for (clock, row) in metadata.read(Route::Owner(owner()), read).await.expect("reads") {
+        let result = if row.key == "a/b" { Settlement::Delivered } else { Settlement::GivenUp { reason: row.key } };
+        results.push(MirrorResult::RowSettled { clock, result, checks: Checks::Nothing });
+    }
+    let settle = SettleMirror { bucket: PLAIN, destination: ID, results, refusal: None };
+    mirrored.region.change(OwnerChange::SettleMirror(settle)).await;
+    let rows = metadata.read(Route::Owner(owner()), read).await.expect("reads");
+    assert_eq!(rows.iter().map(|(_, row)| row.key.as_str()).collect::<Vec<_>>(), ["a/b"]);
     mirrored.region.stop().await;
 }

@@ -9,14 +9,14 @@ use crate::bucket_range::query::{holds, is_partial};
 use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::key::SystemSpace;
+use crate::object;
 use crate::object::command::VersionSelector;
-use crate::object::{self, VersionKind};
 use crate::outcome::{Outcome, Refusal};
 use crate::remote::{self, RemoteId, RemoteRecord, RemoteUse};
 use crate::replication::apply::outbox::NewOutboxRow;
 use crate::replication::apply::rows::{SEARCHED_MAX, take_dead_letter};
 use crate::replication::mirror::{
-    CHECK_DELAYS_MS, Checks, MirrorCheckRecord, MirrorRecord, MirrorResult, NO_VERSION, SettleMirror, Wanted,
+    CHECK_DELAYS_MS, Checks, MirrorCheckRecord, MirrorRecord, MirrorResult, NO_VERSION, SettleMirror, Wanted, is_sent,
     mirror_of, wanted,
 };
 use crate::replication::{DeadLetterRecord, DestinationId, OutboxRecord, Settlement, query};
@@ -109,8 +109,12 @@ impl BucketDraft<'_, '_> {
         let space = self.space;
         let latest =
             object::query::version(self.draft.view(), space.owner, space.bucket, key, VersionSelector::Latest)?;
-        let kind = latest.as_ref().map_or(&VersionKind::DeleteMarker, |(latest, _)| &latest.kind);
-        if !self.rules.as_ref().is_some_and(|rules| rules.mirrors(mirror, key, kind)) {
+        let Some(rules) = &self.rules else { return Ok(()) };
+        let is_wanted = match &latest {
+            Some((latest, _)) => is_sent(self.draft.view(), space, rules, mirror, key, latest)?,
+            None => rules.mirrors_delete(mirror, key),
+        };
+        if !is_wanted {
             return Ok(());
         }
         let clock = self.draft.next_clock();
@@ -164,6 +168,9 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleMirr
                         bucket.replace_in_place(&key, &version)?;
                     }
                 }
+                if matches!(result, Settlement::GivenUp { .. }) {
+                    enqueue_namesake(&mut bucket, destination, &key)?;
+                }
                 if *checks != Checks::Nothing {
                     let has_uploads = *checks == Checks::ObjectAndUploads;
                     bucket.schedule_check(destination, &MirrorCheckRecord { key, step: 0, has_uploads })?;
@@ -187,6 +194,19 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleMirr
         bucket.update_outbox_counts(destination, |counts| counts.refusal.clone_from(refusal))?;
     }
     Ok(Outcome::Done)
+}
+
+/// Adds a row for the object that a failed key may have overwritten: some stores write `/a//b` and `a\b` to `a/b`.
+fn enqueue_namesake(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, key: &str) -> Result<()> {
+    let mut path = key.split(['/', '\\']).filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/");
+    if key.ends_with(['/', '\\']) {
+        path.push('/');
+    }
+    let is_held = holds(bucket.draft.view(), bucket.space.owner, &bucket.record, &path)?;
+    if path != key && is_held && !is_partial(&bucket.record, &path) && bucket.object(&path)?.is_some() {
+        bucket.enqueue_again(destination, &path)?;
+    }
+    Ok(())
 }
 
 /// Returns the key of the row, if the row was settled now.

@@ -19,7 +19,7 @@ use crate::replication::apply::outbox::NewOutboxRow;
 use crate::replication::marks::ClockRange;
 use crate::replication::{
     Absence, AbsentVersionRecord, DeadLetterRecord, DestinationId, OutboxRecord, RefillOutbox, ReplicaTags,
-    ReplicationRecord, ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
+    ReplicationRecord, ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, mirror, query,
 };
 
 // Absent versions are remembered for as long as another region may still send something about them.
@@ -336,7 +336,7 @@ impl RefillPlan {
             Some((range, rules)) if rules.sends_to(self.destination, key, &record.kind) => {
                 repair_row(bucket, rules, key, record, *range)
             }
-            None if is_wanted(bucket, self.destination, key, record, self.with_replicas) => {
+            None if is_wanted(bucket, self.destination, key, record, self.with_replicas)? => {
                 Some(NewOutboxRow::for_version(bucket.draft.next_clock()))
             }
             Some(_) | None => None,
@@ -355,11 +355,11 @@ fn is_wanted(
     key: &str,
     record: &VersionRecord,
     with_replicas: bool,
-) -> bool {
-    let Some(rules) = &bucket.rules else { return false };
+) -> Result<bool> {
+    let Some(rules) = &bucket.rules else { return Ok(false) };
     if rules.mirror(destination).is_some() {
-        return rules.mirrors(destination, key, &record.kind);
+        return mirror::is_sent(bucket.draft.view(), bucket.space, rules, destination, key, record);
     }
     let came_from_elsewhere = matches!(record.replication.state, ReplicationState::Replica { .. });
-    (with_replicas || !came_from_elsewhere) && rules.sends_to(destination, key, &record.kind)
+    Ok((with_replicas || !came_from_elsewhere) && rules.sends_to(destination, key, &record.kind))
 }

@@ -20,6 +20,7 @@ use crate::sender::offsite::upload::{self, SINGLE_BYTES_MAX, Transfer};
 
 const OTHER_KEY: &str = "the remote would store this key under another name";
 const CUSTOMER_KEY: &str = "the object is encrypted with a key that only its client has (SSE-C)";
+const LEFT_OUT: &str = "the bytes of the object were left out of its import";
 
 pub struct Job {
     pub(super) target: Arc<Target>,
@@ -180,8 +181,8 @@ impl Job {
             return Err(Failure::Hopeless(CUSTOMER_KEY));
         }
         // From here on, an overwrite does not free the bytes.
-        let parts = state.parts.iter().map(|part| &part.content);
-        let _pin = self.target.offsite.sender.data.pin(parts.chain([&wanted.object.content]));
+        let contents = || state.parts.iter().map(|part| &part.content).chain([&wanted.object.content]);
+        let _pin = self.target.offsite.sender.data.pin(contents());
         let existing = match find(store, key).await? {
             Found::Nothing => None,
             Found::Object(head) if state.is_outdated_by(&head) => return Ok(Sent::Nothing),
@@ -190,6 +191,10 @@ impl Job {
         };
         let has_changed_tags = wanted.version.replication.tags_clock != 0;
         if existing.as_ref().is_none_or(|head| wanted.likeness(head) != Likeness::Same) {
+            // Reading would not always fail, because such an object has no bytes if its size is not known.
+            if contents().any(|content| content.left_out().is_some()) {
+                return Err(Failure::Hopeless(LEFT_OUT));
+            }
             let transfer = Transfer::new(self, store, wanted, &state.parts).await?;
             transfer.send(existing.as_deref(), state.upload.as_ref()).await?;
             if may_be_rewritten(key) && !is_listed(store, key).await? {
@@ -297,7 +302,8 @@ fn settlements(state: &KeyState, sent: Result<Sent, String>) -> Vec<MirrorResult
     let names_wanted = |row: &OutboxRecord| Some(row.version) == state.version();
     // Only after the first write can no request with another state of the key be on its way.
     let is_first_write = sent == Ok(Sent::FirstWrite) && state.rows.iter().all(|(_, row)| names_wanted(row));
-    let checks = if sent.is_err() || state.wanted == Wanted::Anything {
+    // Even a key that is not wanted any more is checked, because its next object may count as a first write.
+    let checks = if sent.is_err() {
         Checks::Nothing
     } else if state.may_have_uploads() {
         Checks::ObjectAndUploads
