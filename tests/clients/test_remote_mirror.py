@@ -2,17 +2,21 @@
 
 import gzip
 import itertools
+import re
 from collections import Counter
 from dataclasses import dataclass
 
 import pytest
+import requests
 
 from faulty_proxy import UNRELIABLE, Fault
 from other_stores import STORES
 from payload import MIB, payload
 from remotes import HEADERS, ON_LOOPBACK, PREFIX, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
 from server import Server
-from test_named_keys import start
+from test_encryption import KEY, sse_c
+from test_iam import code_of
+from test_named_keys import start, under
 from test_replication import wait_until
 
 
@@ -35,6 +39,11 @@ class Mirror:
             return status["versions_behind"] == 0 and status["resync"] is None
 
         wait_until("the mirror has no queue", is_sent)
+
+    def metric(self, name):
+        text = requests.get(f"{self.server.web}/metrics", verify=str(self.server.endpoint.ca_file), timeout=60).text
+        found = re.search(rf'^onggi_replication_{name}\S*region="remote:{self.remote.name}"\S* (\d+)', text, re.MULTILINE)
+        return found and int(found[1])
 
     def is_verified(self):
         return try_admin(self.server, "remote", "verify", self.here.bucket).returncode == 0
@@ -249,3 +258,26 @@ def test_keys_that_a_store_rewrites_harm_no_other_object(new_mirror):
     for mirror in mirrors:
         mirror.wait_until_sent()
         assert_unharmed(mirror.remote.place)
+
+
+def test_encrypted_and_locked_objects_arrive_and_the_metrics_show_what_does_not(new_mirror):
+    mirror = new_mirror("minio")
+    mirror.here = here = Place.create(mirror.server.endpoint, ObjectLockEnabledForBucket=True)
+    there, proxy = mirror.remote.place, mirror.remote.proxy
+    bodies = {"small": payload(100), "parts": payload(17 * MIB), "locked": payload(200)}
+    here.put("small", bodies["small"], **under("default"))
+    here.put_in_parts("parts", bodies["parts"], **under("default"))
+    here.put("own key", b"secret", **sse_c(KEY))
+    mirror.begin("--deletes")
+    assert code_of(here.put, key="refused", body=b"secret", **sse_c(KEY)) == "NotImplemented"
+    here.put("locked", bodies["locked"], ObjectLockLegalHoldStatus="ON")
+    mirror.wait_until_sent()
+    assert {key: there.get(key) for key in there.list_keys()} == bodies
+    assert here.head("own key", **sse_c(KEY))["ReplicationStatus"] == "FAILED"
+    wait_until("the failed object is counted", lambda: mirror.metric("given_up") == 1)
+
+    proxy.go_down()
+    here.delete("own key")
+    wait_until("the alarm has its metrics", lambda: mirror.metric("refused") == 1 and mirror.metric("lag_seconds"))
+    proxy.heal()
+    wait_until("the alarm ends", lambda: [mirror.metric(name) for name in ("refused", "given_up", "versions_behind")] == [0, 0, 0])
