@@ -168,6 +168,7 @@ mod tests {
         assert_eq!(detect("scan", b"%PDF-1.7\n"), Some(Format::Pdf));
         assert_eq!(detect("export.xls", b"\xef\xbb\xbf\r\n<HTML><table>"), Some(Format::Html));
         assert_eq!(detect("piece.HTM", b"<p>kiln"), Some(Format::Html));
+        assert_eq!(detect("export.xls", b"<meta charset=utf-8><table>"), Some(Format::Html));
         assert_eq!(detect("readme.md", b"<p align=center>"), Some(Format::Plain));
         assert_eq!(detect("1712.M1", b"Received: by a\n\tfor b\nFrom: ann\n\nHello"), Some(Format::Mail));
         assert_eq!(detect("memo.txt", b"From: Ann\nRoom: 7\nSubject: kiln\n"), Some(Format::Plain));

@@ -221,7 +221,7 @@ impl Words {
         terms
     }
 
-    /// Adds the numbers in a word like `RE20260042`, or `14T10` of a time.
+    /// Adds the numbers in a word like `RE20260042` or `v1`, or `14T10` of a time.
     fn push_numbers<'a>(&'a self, word: &Word, terms: &mut Vec<Term<'a>>) {
         let text = self.text_of(word);
         let runs = text.as_bytes().chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
@@ -230,7 +230,8 @@ impl Words {
         }
         let mut start = 0;
         for run in runs {
-            if run.len() >= 2 && run[0].is_ascii_digit() {
+            let is_version = start == 1 && text.starts_with('v');
+            if (run.len() >= 2 || is_version) && run[0].is_ascii_digit() {
                 let number = cut(&text[start..start + run.len()]);
                 terms.push(Term { text: number, is_marked: false, position: word.letters.start + start });
             }

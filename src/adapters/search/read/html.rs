@@ -1,7 +1,7 @@
 //! Reads the text of HTML: no tags, attributes, comments, scripts or styles.
 
 use encoding_rs::Encoding;
-use html5gum::{DefaultEmitter, Token, Tokenizer};
+use html5gum::{DefaultEmitter, State, Token, Tokenizer};
 
 use crate::read::{HEAD_BYTES, Text};
 use crate::words::PARAGRAPH;
@@ -19,7 +19,7 @@ pub(super) fn is_html(beginning: &str) -> bool {
         let end = if rest.starts_with("<!--") { "-->" } else { "?>" };
         rest = rest.split_once(end).map_or("", |(_, after)| after.trim_start());
     }
-    rest.starts_with("<!doctype html") || rest.starts_with("<html")
+    ["<!doctype html", "<html", "<head>", "<body", "<meta "].iter().any(|start| rest.starts_with(start))
 }
 
 pub(super) fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
@@ -34,7 +34,15 @@ pub(super) fn append(html: &str, text: &mut Text) {
     emitter.naively_switch_states(true);
     let mut unshown = None::<Vec<u8>>;
     let mut is_preformatted = false;
-    for Ok(token) in Tokenizer::new_with_emitter(html, emitter) {
+    let mut follows_text = false;
+    let mut tokenizer = Tokenizer::new_with_emitter(html, emitter);
+    while let Some(Ok(token)) = tokenizer.next() {
+        let is_in_sentence = std::mem::replace(&mut follows_text, matches!(token, Token::String(_)));
+        let is_empty = matches!(&token, Token::StartTag(tag) if tag.self_closing);
+        if is_empty {
+            // XHTML and SVG have `<script/>` and `<title/>`, which no end tag follows.
+            tokenizer.set_state(State::Data);
+        }
         let (name, is_start) = match token {
             Token::StartTag(tag) => (tag.name.0, true),
             Token::EndTag(tag) => (tag.name.0, false),
@@ -58,6 +66,8 @@ pub(super) fn append(html: &str, text: &mut Text) {
         }
         match name.as_slice() {
             b"td" | b"th" => text.separate('\t'),
+            // A link may begin inside a word, and Japanese has no spaces around it.
+            b"a" if is_in_sentence => {}
             // Only styles separate the links of a menu.
             b"a" | b"button" | b"label" | b"img" | b"input"
                 if is_start && text.text.ends_with(char::is_alphanumeric) =>
@@ -70,7 +80,7 @@ pub(super) fn append(html: &str, text: &mut Text) {
         if name == b"pre" {
             is_preformatted = is_start;
         }
-        if is_start && is_in(UNSHOWN, &name) {
+        if is_start && !is_empty && is_in(UNSHOWN, &name) {
             unshown = Some(name);
         }
         if text.is_full() {
@@ -108,5 +118,17 @@ mod tests {
         assert_eq!(read(page.as_bytes()), "A\nBudget R&D café\n1\t2\nx y\n预算東京");
         assert_eq!(read(b"<meta charset='ISO-8859-2'>\xb3"), "ł");
         assert_eq!(read("<meta charset=euc-kr>회의".as_bytes()), "회의");
+    }
+
+    #[test]
+    fn an_empty_script_or_title_does_not_swallow_the_page() {
+        let page = b"<html><head><title/><script src='a.js'/></head><body><p>kiln</p></body></html>";
+        assert_eq!(Text::extract(page, Format::Html).lines(), "kiln\n");
+    }
+
+    #[test]
+    fn a_link_does_not_split_a_word() {
+        let page = "<p>東京<a href=x>都庁</a>, un<a href=y>break</a>able</p>";
+        assert_eq!(Text::extract(page.as_bytes(), Format::Html).lines(), "東京都庁, unbreakable\n");
     }
 }

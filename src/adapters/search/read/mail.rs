@@ -49,19 +49,12 @@ fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
         text.is_cut = true;
         return;
     }
-    append_header("Subject", message.subject(), text);
-    for (name, addresses) in
-        [("From", message.from()), ("To", message.to()), ("Cc", message.cc()), ("Bcc", message.bcc())]
-    {
-        let people = addresses.into_iter().flat_map(|addresses| addresses.iter());
-        let people: Vec<String> =
-            people.map(|one| one.name().into_iter().chain(one.address()).collect::<Vec<_>>().join(" ")).collect();
-        append_header(name, Some(&people.join(", ")), text);
+    let decoded = decoded_headers(message);
+    let parsed_again = decoded.as_ref().and_then(|headers| MessageParser::default().parse_headers(headers.as_bytes()));
+    match &parsed_again {
+        Some(headers) => append_headers(headers, text),
+        None => append_headers(message, text),
     }
-    let date = message
-        .date()
-        .map(|at| format!("{:04}-{:02}-{:02} {:02}:{:02}", at.year, at.month, at.day, at.hour, at.minute));
-    append_header("Date", date.as_deref(), text);
     // The plain body is often only a note that the mail is in HTML, so both are read if they differ.
     let mut last_body = String::new();
     for (id, part) in (0_u32..).zip(&message.parts) {
@@ -81,6 +74,31 @@ fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
         }
         text.separate(PARAGRAPH);
     }
+}
+
+/// Decodes the headers if they are not UTF-8. Old programs write them in the encoding of the body, and do not say so.
+fn decoded_headers(message: &Message<'_>) -> Option<String> {
+    let root = message.parts.first()?;
+    let raw = message.raw_message.get(root.offset_header as usize..root.offset_body as usize)?;
+    let label = message.parts.iter().find_map(|part| part.content_type()?.attribute("charset"));
+    let declared = label.and_then(|label| encoding_rs::Encoding::for_label_no_replacement(label.as_bytes()));
+    std::str::from_utf8(raw).is_err().then(|| plain::decode(raw, declared))
+}
+
+fn append_headers(message: &Message<'_>, text: &mut Text) {
+    append_header("Subject", message.subject(), text);
+    for (name, addresses) in
+        [("From", message.from()), ("To", message.to()), ("Cc", message.cc()), ("Bcc", message.bcc())]
+    {
+        let people = addresses.into_iter().flat_map(|addresses| addresses.iter());
+        let people: Vec<String> =
+            people.map(|one| one.name().into_iter().chain(one.address()).collect::<Vec<_>>().join(" ")).collect();
+        append_header(name, Some(&people.join(", ")), text);
+    }
+    let date = message
+        .date()
+        .map(|at| format!("{:04}-{:02}-{:02} {:02}:{:02}", at.year, at.month, at.day, at.hour, at.minute));
+    append_header("Date", date.as_deref(), text);
 }
 
 fn append_header(name: &str, value: Option<&str>, text: &mut Text) {
@@ -134,5 +152,11 @@ mod tests {
         assert_eq!(Text::extract(mail.as_bytes(), Format::Mail).lines(), shown);
         let mbox = format!("From a\n{mail}From b\n{mail}");
         assert_eq!(Text::extract(mbox.as_bytes(), Format::Mail).lines(), shown.repeat(2));
+    }
+
+    #[test]
+    fn raw_headers_are_read_in_the_encoding_of_the_body() {
+        let mail = b"Subject: Gr\xfc\xdfe\r\nContent-Type: text/plain; charset=iso-8859-1\r\n\r\nK\xe4se";
+        assert_eq!(Text::extract(mail, Format::Mail).lines(), "Subject: Grüße\nKäse\n");
     }
 }

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{BIG5, EUC_KR, Encoding, ISO_2022_JP, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251};
+use encoding_rs::{BIG5, EUC_KR, Encoding, ISO_2022_JP, SHIFT_JIS, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251};
 
 use crate::read::{HEAD_BYTES, Text};
 
@@ -140,6 +140,9 @@ fn guess(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encoding
     }
     let lines = window.split_inclusive(|byte| *byte == b'\n').filter(|line| !line.is_ascii());
     let sample: Vec<u8> = lines.flatten().copied().take(SAMPLE_BYTES_MAX).collect();
+    if is_half_width_kana(&sample) {
+        return SHIFT_JIS;
+    }
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(&sample, is_whole && sample.len() < SAMPLE_BYTES_MAX);
     let guessed = detector.guess(None, Utf8Detection::Deny);
@@ -153,6 +156,20 @@ fn guess(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encoding
     if may_be_korean && non_ascii < 16 { EUC_KR } else { guessed }
 }
 
+/// Returns whether all that is outside ASCII are the half-width katakana of Shift JIS, as in the files of Japanese banks.
+/// The detector takes them for Cyrillic or Chinese.
+fn is_half_width_kana(bytes: &[u8]) -> bool {
+    let is_mark = |byte: &u8| matches!(byte, 0xDE | 0xDF);
+    let is_voiced = |pair: &&[u8]| matches!(pair, [0xB3 | 0xB6..=0xC4, 0xDE] | [0xCA..=0xCE, 0xDE | 0xDF]);
+    let marks = bytes.iter().filter(|byte| is_mark(byte)).count();
+    // Chinese and Korean have two bytes for each character, and Russian capitals begin at 0xC0.
+    let is_only_kana = |word: &[u8]| word.len() >= 3 && word.len() % 2 == 1 && word.iter().any(|byte| *byte < 0xC0);
+    bytes.iter().all(|byte| matches!(byte, 0..=0x7F | 0xA1..=0xDF))
+        && marks > 0
+        && marks == bytes.windows(2).filter(is_voiced).count()
+        && bytes.split(u8::is_ascii).any(is_only_kana)
+}
+
 /// Returns whether all that is outside ASCII are words of two or more Hangul syllables in KS X 1001.
 fn is_korean(bytes: &[u8]) -> bool {
     bytes
@@ -163,7 +180,7 @@ fn is_korean(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use encoding_rs::{GBK, SHIFT_JIS, WINDOWS_1250, WINDOWS_1252};
+    use encoding_rs::{GBK, WINDOWS_1250, WINDOWS_1252};
 
     use super::*;
 
@@ -204,6 +221,7 @@ mod tests {
             (WINDOWS_1250, "Łódź, żółć"),
             (WINDOWS_1251, "СЧЕТ НА ОПЛАТУ"),
             (SHIFT_JIS, "氏名,金額\n山田,100"),
+            (SHIFT_JIS, "1,ﾔﾏﾀﾞ ﾀﾛｳ,100\r\n2,ｽｽﾞｷ ﾊﾅｺ,200"),
             (ISO_2022_JP, "請求書です"),
             (GBK, "你好，世界"),
             (BIG5, "預算報告"),

@@ -109,7 +109,9 @@ fn shown_number(number: f64, tokens: &[Token]) -> Option<String> {
     let digits = format!("{:.decimals$}", (value * scale).round() / scale);
     let (integer, decimal) = digits.split_once('.').unwrap_or((&digits, ""));
     let integer = format!("{integer:0>width$}", width = whole.matches('0').count().min(2 * DIGITS_MAX));
+    let is_digit = |token: &Token| matches!(token, Token::Code('0' | '#', _));
     let mut shown = String::from(if number < 0.0 { "-" } else { "" });
+    shown.push_str(label(tokens.split(is_digit).next()?).trim_start());
     for (index, digit) in integer.char_indices() {
         if index > 0 && whole.contains(',') && (integer.len() - index).is_multiple_of(3) {
             shown.push(',');
@@ -118,7 +120,18 @@ fn shown_number(number: f64, tokens: &[Token]) -> Option<String> {
     }
     let kept = decimal.trim_end_matches('0').len().max(fraction.matches('0').count()).min(decimal.len());
     let point = if kept > 0 { "." } else { "" };
-    Some(format!("{shown}{point}{}{percent}", &decimal[..kept]))
+    let unit = label(tokens.rsplit(is_digit).next()?);
+    Some(format!("{shown}{point}{}{percent}{}", &decimal[..kept], unit.trim_end()))
+}
+
+/// Returns the text before or after a number, such as `INV-` or ` kg`, unless it has only signs.
+fn label(tokens: &[Token]) -> String {
+    let character = |token: &Token| match *token {
+        Token::Literal(character) | Token::Code(character @ ('-' | ' '), _) => Some(character),
+        _ => None,
+    };
+    let label: String = tokens.iter().filter_map(character).collect();
+    if label.contains(char::is_alphanumeric) { label } else { String::new() }
 }
 
 fn shown_time(days: f64, tokens: &[Token], epoch: Epoch) -> Option<String> {
@@ -181,6 +194,8 @@ mod tests {
             ("8801234567890123456", "", "8801234567890123456"),
             ("-1234.5", r#"#,##0.00\ "€";[Red]\-#,##0.00"#, "-1,234.50"),
             ("1250000", r#"_-[$₩-412]* #,##0_-"#, "1,250,000"),
+            ("77", r#""INV-2026-"0000"#, "INV-2026-0077"),
+            ("1000", r#"#,##0"원"_)"#, "1,000원"),
             ("2.5", "0.0##", "2.5"),
             ("0.195", "0.0%", "19.5%"),
             ("1012345678", r"000\-0000\-0000", "01012345678"),
