@@ -184,7 +184,14 @@ impl<'a> Transfer<'a> {
 
     async fn put_part(&self, upload: &str, number: u16, range: Range<u64>) -> Result<RemotePart, Failure> {
         let (body, _permit) = self.body(range).await?;
-        Ok(self.store.put_part(&self.job.key, upload, number, body).await?)
+        match self.store.put_part(&self.job.key, upload, number, body).await {
+            // Listing the parts does not always tell that an upload is gone: SeaweedFS answers with an empty list.
+            Err(error) if error.kind == RemoteErrorKind::NoSuchUpload => {
+                self.record(None).await?;
+                Err(Failure::Later)
+            }
+            sent => Ok(sent?),
+        }
     }
 
     /// Returns a body, and the permit for its memory. A large body is read twice, because its MD5 precedes it.
