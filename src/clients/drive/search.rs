@@ -42,10 +42,7 @@ struct Page {
 }
 
 pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool) -> Result<()> {
-    // The shell has removed the quotes around a phrase.
-    let quoted =
-        |word: &String| if word.contains(' ') && !word.contains('"') { format!("\"{word}\"") } else { word.clone() };
-    let query = arguments.words.iter().map(quoted).collect::<Vec<_>>().join(" ");
+    let query = arguments.words.join(" ");
     let limit = arguments.limit as usize;
     let mut hits = Vec::<Value>::new();
     let mut partly_searched = Vec::<Value>::new();
