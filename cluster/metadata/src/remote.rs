@@ -59,10 +59,15 @@ impl RemoteSettings {
     pub fn url(&self) -> String {
         let Self { endpoint, bucket, prefix, .. } = self;
         match prefix.strip_suffix('/') {
-            Some(prefix) => format!("{endpoint}/{bucket}/{prefix}"),
+            Some(prefix) => format!("{endpoint}/{bucket}/{}", escape_prefix(prefix)),
             None => format!("{endpoint}/{bucket}"),
         }
     }
+}
+
+/// Escapes the characters that have another meaning in the URL of a remote.
+pub fn escape_prefix(prefix: &str) -> String {
+    prefix.replace('%', "%25").replace('@', "%40").replace('?', "%3F").replace('#', "%23")
 }
 
 /// Something that would lose data without its remote. A remote cannot be removed while it has a use.

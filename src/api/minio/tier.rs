@@ -3,6 +3,7 @@
 
 use onggi_cluster::metadata::limits::REMOTE_NAME_BYTES;
 use onggi_cluster::metadata::object::StorageClass;
+use onggi_cluster::metadata::remote::escape_prefix;
 use onggi_minio_data::TierBucket;
 use onggi_services::remotes::NewRemote;
 use onggi_services::tiers::NewLocation;
@@ -24,7 +25,7 @@ pub fn remote_name(tier: &str) -> String {
 pub fn new_remote(bucket: TierBucket, authority: Option<&str>) -> NewRemote {
     let TierBucket { endpoint, name, prefix, region, keys, .. } = bucket;
     NewRemote {
-        url: format!("{endpoint}/{name}/{prefix}"),
+        url: format!("{endpoint}/{name}/{}", escape_prefix(&prefix)),
         access_key: keys.access_key,
         secret_key: keys.secret,
         region,

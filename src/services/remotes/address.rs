@@ -1,6 +1,7 @@
 //! Parses the URL of a remote. Errors do not repeat the URL, because it may contain a key.
 
 use http::uri::Authority;
+use percent_encoding::percent_decode_str;
 
 use crate::remotes::RemoteFault;
 
@@ -13,7 +14,7 @@ pub struct RemoteAddress {
 }
 
 impl RemoteAddress {
-    /// Parses `https://HOST[:PORT]/BUCKET[/PREFIX]`. The prefix is taken as it is written, without decoding it.
+    /// Parses `https://HOST[:PORT]/BUCKET[/PREFIX]`. The prefix may have escapes such as `%20`.
     pub fn parse(url: &str) -> Result<Self, RemoteFault> {
         let invalid = |problem: &str| {
             RemoteFault::Invalid(format!("the URL of the remote {problem}: write it like https://HOST/BUCKET/PREFIX"))
@@ -40,6 +41,10 @@ impl RemoteAddress {
         if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric()) || !bucket.bytes().all(is_allowed) {
             return Err(invalid("names no valid bucket"));
         }
+        let prefix = percent_decode_str(prefix).decode_utf8().map_err(|_| invalid("has escapes that are not UTF-8"))?;
+        if prefix.contains(char::is_control) {
+            return Err(invalid("must not contain control characters"));
+        }
         if prefix.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
             return Err(invalid("has `//`, `.` or `..` in its prefix"));
         }
@@ -60,7 +65,10 @@ mod tests {
         let parts = |url| RemoteAddress::parse(url).map(|at| format!("{} {} {}", at.endpoint, at.bucket, at.prefix));
         assert_eq!(parts("https://S3.Example:443/b").unwrap(), "https://s3.example b ");
         assert_eq!(parts("http://[fd00::1]:9000/b/").unwrap(), "http://[fd00::1]:9000 b ");
-        assert_eq!(parts("https://a.example/b/x y/ü%20").unwrap(), "https://a.example b x y/ü%20/");
+        assert_eq!(parts("https://a.example/b/x y/ü%20%2520%40").unwrap(), "https://a.example b x y/ü %20@/");
+        for bad in ["https://a/b/%2E%2E", "https://a/b/x%2F%2Fy", "https://a/b/%0A", "https://a/b/%FF"] {
+            assert!(parts(bad).is_err(), "{bad}");
+        }
         assert_eq!(parts("https://a.example/b/x/").unwrap(), "https://a.example b x/");
         for bad in ["a.example/b", "s3://b", "https://a.example", "https:///b", "https://a:x/b", "https://a:99999/b"] {
             assert!(parts(bad).is_err(), "{bad}");
