@@ -151,7 +151,8 @@ def test_identifiers_and_phrases_match_in_order(server, tmp_path):
     for query in ["INV-2026-0042", "inv20260042", '"annual report"', "9,90", "ann.lee@example.org", "h52.1 - hatt'", "lodz"]:
         assert lea.finds(query) == ["/right.txt"], query
     until(lambda: lea.page("INV-2026-0042")["hits"][0]["context"] == "INV-2026-0042 open")
-    assert "/other.txt" not in run_search(server, "lea", tmp_path, "annual report").stdout
+    assert "/other.txt" not in run_search(server, "lea", tmp_path, '"annual report"').stdout
+    assert "/other.txt" in run_search(server, "lea", tmp_path, "annual report").stdout
 
 
 def test_mail_and_workbooks_are_read_as_they_are_shown(server):
