@@ -290,7 +290,9 @@ fn from_error_kind(error: &Error) -> S3Error {
     match error.kind() {
         ErrorKind::Unavailable if matches!(error, Error::Cluster(cause) if NeedsUpgrade::is_cause_of(cause)) => {
             let message = "This request requires the new release on all machines of the cluster.";
-            S3Error { message: message.into(), ..retry_later(ErrorCode::ServiceUnavailable) }
+            let mut reply = retry_later(ErrorCode::ServiceUnavailable);
+            reply.message = message.into();
+            reply
         }
         ErrorKind::Unavailable => retry_later(ErrorCode::ServiceUnavailable),
         ErrorKind::Overloaded => retry_later(ErrorCode::SlowDown),
