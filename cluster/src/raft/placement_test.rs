@@ -147,12 +147,12 @@ fn only_the_changed_volumes_and_groups_are_read() {
         let nodes = Nodes::start(NetworkOptions::default()).await;
         let system = nodes.system(ANNA);
         let mut index = record_cluster(system).await;
-        // Without the volumes, the placement has the map, two disks and the tolerance.
+        // Without the volumes, the placement has the map, two disks, the tolerance and the tiers.
         let record = GroupRecord::settled(GroupId(1), vec![ANNA]);
         for (change, rows) in [
             (create_user("anna"), 0),
             (move_volume(7), 1),
-            (SystemChange::SetTolerance { failures: 2 }, 4),
+            (SystemChange::SetTolerance { failures: 2 }, 5),
             (SystemChange::SetGroup { record, expected_step: 0 }, 1),
         ] {
             let held = full_read(system);
