@@ -98,7 +98,10 @@ impl ExternalService {
     /// Returns for each body of one page whether the class of its version lies on a remote.
     pub async fn are_of_remote_class(&self, bucket: BucketSpace, page: &[ListedBody]) -> Result<Vec<bool>> {
         let none = || vec![false; page.len()];
-        let Some(first) = page.first().filter(|_| self.has_remote_classes()) else { return Ok(none()) };
+        if !self.has_remote_classes() {
+            return Ok(none());
+        }
+        let Some(first) = page.first() else { return Ok(none()) };
         let ids: Vec<BodyId> = page.iter().map(|body| body.id.clone()).collect();
         let read = self.metadata.read_name(bucket.into(), &first.id.key, move |view, owner, range| {
             let mut classes = Vec::new();

@@ -50,7 +50,10 @@ impl ListingService {
             bucket_view::list_objects(view, owner, bucket, list)
         };
         let own = self.metadata.list_bucket(principal, bucket, list.clone(), query).await?;
-        let Some(sourced) = seen.get().filter(|_| list.limit > 0) else { return Ok(own) };
+        if list.limit == 0 {
+            return Ok(own);
+        }
+        let Some(sourced) = seen.get() else { return Ok(own) };
         let asked = SourceQuery {
             prefix: &list.prefix,
             delimiter: list.delimiter.as_deref(),
@@ -97,7 +100,10 @@ impl ListingService {
         };
         let list = ListVersions { after: start, ..list };
         let own = self.metadata.list_bucket(principal, bucket, list.clone(), query.clone()).await?;
-        let Some(sourced) = seen.get().filter(|_| list.limit > 0) else { return Ok(own) };
+        if list.limit == 0 {
+            return Ok(own);
+        }
+        let Some(sourced) = seen.get() else { return Ok(own) };
         // The source's listing begins after this key, but its object is the last version of the key.
         if let Some(key) = unfinished {
             Box::pin(self.sources.resolve(sourced, &key, VersionSelector::Null)).await?;
@@ -137,9 +143,10 @@ impl ListingService {
             })
         };
         let Some(in_range) = read().await? else { return Ok(false) };
-        let Some(sourced) = SourcedBucket::new(in_range.owner, &in_range.bucket).filter(|_| !in_range.found) else {
-            return Ok(in_range.found);
-        };
+        if in_range.found {
+            return Ok(true);
+        }
+        let Some(sourced) = SourcedBucket::new(in_range.owner, &in_range.bucket) else { return Ok(false) };
         Box::pin(self.sources.resolve(&sourced, key, VersionSelector::Latest)).await?;
         Ok(read().await?.is_some_and(|in_range| in_range.found))
     }

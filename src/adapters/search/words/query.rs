@@ -230,7 +230,7 @@ fn character_spellings(text: &str, start: usize) -> Vec<Spelling> {
 /// and are indexed with the ISO date. Returns `None` unless the words are a date.
 fn date_spellings(words: &Words) -> Option<Vec<Spelling>> {
     let [first, second, third] = &words.words[..] else { return None };
-    let number = |word: &Word| words.text_of(word).parse::<u32>().ok().filter(|_| word.letters.len() <= 4);
+    let number = |word: &Word| if word.letters.len() <= 4 { words.text_of(word).parse::<u32>().ok() } else { None };
     let [one, two, three] = [number(first)?, number(second)?, number(third)?];
     let mut dates = match (first.letters.len(), third.letters.len(), second.gap) {
         _ if second.gap != third.gap => return None,

@@ -135,8 +135,11 @@ fn label(tokens: &[Token]) -> String {
 }
 
 fn shown_time(days: f64, tokens: &[Token], epoch: Epoch) -> Option<String> {
+    if days < 0.0 || days.is_nan() {
+        return None;
+    }
     let seconds = (days * SECONDS_PER_DAY).round() as i64;
-    let first_day = Date::from_julian_day(epoch as i32).ok().filter(|_| days >= 0.0)?;
+    let first_day = Date::from_julian_day(epoch as i32).ok()?;
     let time = first_day.midnight().checked_add(SignedDuration::seconds(seconds))?;
     let has_half_of_day = tokens.contains(&Token::HalfOfDay);
     let is_field = |token: &&Token| matches!(token, Token::Code('y' | 'm' | 'd' | 'h' | 'H' | 's', _));
