@@ -174,7 +174,7 @@ async fn fill_mirrored(bucket: &Bucket<'_>) {
     let store = bucket.store;
     store.commit_system(MemoryRemote::add_change("mirror")).await;
     let remote = store.read_system(|view| remote_by_name(view, "mirror")).await.unwrap().id;
-    let rule = ReplicationRule { existing_objects: Some(false), ..rule_for_all(Destination::of_remote("mirror")) };
+    let rule = ReplicationRule { existing_objects: Some(false), ..rule_for_all(Destination::from_remote("mirror")) };
     let set = SetReplication { bucket: bucket.id, role: String::new(), rules: vec![rule] };
     bucket.commit(OwnerChange::SetReplication(set)).await;
     let version = bucket.put("sent", SMALL).await;

@@ -58,7 +58,7 @@ impl ReplicationService {
         let mut mirrors = Vec::new();
         for (remote, MirrorRecord { user, bucket, name }) in self.metadata.read_system(read).await? {
             let Some(RuledBucket { rules, .. }) = self.assigned_bucket(user, bucket).await? else { continue };
-            let destination = Destination::of_remote(&remote);
+            let destination = Destination::from_remote(&remote);
             let rule = rules.rules.into_iter().find(|rule| rule.destination == destination && rule.enabled);
             let deletes = rule.as_ref().is_some_and(|rule| rule.delete_markers == Some(true));
             let is_enabled = rule.is_some();
@@ -72,7 +72,7 @@ impl ReplicationService {
     pub async fn set_mirror(&self, check: &CredentialCheck, mirror: &Mirror) -> Result<()> {
         let bucket = self.ruled_bucket(&BucketName::parse(&mirror.bucket)?).await?;
         self.assign_remote(check, &bucket, &mirror.remote).await?;
-        let destination = Destination::of_remote(&mirror.remote);
+        let destination = Destination::from_remote(&mirror.remote);
         let mut rules = bucket.rules.rules.clone();
         rules.retain(|rule| rule.destination != destination);
         // The two forms of rules cannot be mixed.
@@ -112,7 +112,7 @@ impl ReplicationService {
             (None, None) => None,
         };
         let assigned = assigned.filter(|(_, mirror)| bucket.as_ref().is_none_or(|bucket| bucket.is(mirror)));
-        let destination = Destination::of_remote(remote);
+        let destination = Destination::from_remote(remote);
         match bucket.filter(|bucket| bucket.rules.rules.iter().any(|rule| rule.destination == destination)) {
             Some(bucket) => {
                 let rules = bucket.rules.rules.iter().filter(|rule| rule.destination != destination).cloned().collect();

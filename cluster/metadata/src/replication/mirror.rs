@@ -106,7 +106,7 @@ pub enum Wanted {
 }
 
 impl Destination {
-    pub fn of_remote(name: &str) -> Self {
+    pub fn from_remote(name: &str) -> Self {
         Self { region: format!("{REMOTE}{name}"), bucket: String::new() }
     }
 

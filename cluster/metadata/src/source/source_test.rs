@@ -254,7 +254,7 @@ fn a_mirror_gets_no_row_for_a_version_until_its_bytes_are_here() {
         priority: 1,
         enabled: true,
         filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
-        destination: Destination::of_remote("far"),
+        destination: Destination::from_remote("far"),
         account: None,
         storage_class: None,
         owner_translated: false,

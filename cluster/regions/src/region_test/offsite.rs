@@ -61,7 +61,7 @@ impl Mirrored {
     }
 
     async fn set_rule(&self, deletes: bool) {
-        let rule = ReplicationRule { delete_markers: Some(deletes), ..rule_for_all(Destination::of_remote("far")) };
+        let rule = ReplicationRule { delete_markers: Some(deletes), ..rule_for_all(Destination::from_remote("far")) };
         self.set_rules(vec![rule]).await;
     }
 
@@ -140,7 +140,7 @@ impl Mirrored {
     /// Returns the keys that are missing, extra and different at the remote.
     async fn verify(&self) -> [Vec<String>; 3] {
         let comparison = RegionComparison::new(self.region.cluster.metadata(), Arc::new(NoRegions));
-        let destination = (ID, Destination::of_remote("far"));
+        let destination = (ID, Destination::from_remote("far"));
         let compared = Compared { owner: owner(), owner_name: String::new(), bucket: self.bucket, destination };
         let mut keys: [Vec<String>; 3] = Default::default();
         let mut after = None;
@@ -412,7 +412,7 @@ async fn a_remote_is_the_mirror_of_one_bucket() {
     assert!(matches!(outcome, Outcome::Refused(Refusal::RemoteInUse { .. })), "{outcome:?}");
     // Even a rule that was stored somehow sends nothing.
     let other = Mirrored { bucket: BUCKET, ..mirrored };
-    other.region.replicate(Destination::of_remote("far"), Arc::new(NoRegions)).await;
+    other.region.replicate(Destination::from_remote("far"), Arc::new(NoRegions)).await;
     other.put("k", 1).await;
     until("no refusal is shown", async || other.counts().await.0.refusal.contains("not assigned")).await;
     assert!(other.remote.objects().is_empty());

@@ -191,7 +191,7 @@ fn parse_status_of(element: &Element, name: &str) -> Result<Option<bool>> {
 /// another region, and `arn:onggi:remote:::NAME` for a remote.
 fn parse_bucket_arn(arn: &str) -> Result<Destination> {
     if let Some(name) = arn.strip_prefix(REMOTE_ARN).filter(|name| is_remote_name(name)) {
-        return Ok(Destination::of_remote(name));
+        return Ok(Destination::from_remote(name));
     }
     let region_and_bucket = arn.strip_prefix(BUCKET_ARN).and_then(|rest| rest.split_once("::"));
     match region_and_bucket {
