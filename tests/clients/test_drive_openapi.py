@@ -266,6 +266,7 @@ def test_entries(api):
     assert api.ask("get", "/files/thumbnail", params={"path": "/entries/dot.png", "size": "large"}).status_code == 200
     assert api.ask("get", "/files/thumbnail", params={"path": "/entries/a.txt"}).status_code == 409
     assert api.ask("get", "/files/text", params={"path": "/entries/dot.png"}).json()["format"] == "binary"
+    assert api.ask("post", "/files/encoding", data="氏名,請求金額".encode("cp932")).json() == {"encoding": "Shift_JIS"}
     api.ask("post", "/files/star", json={"id": stored["id"], "starred": True})
     assert api.ask("post", "/files/list_starred", json={}).json()["entries"][0]["id"] == stored["id"]
     api.covers("entries")
@@ -394,6 +395,7 @@ def test_shared(api):
     api.ask("post", "/s/{token}/list", json={"path": "/folder"}, **visitor)
     api.ask("get", "/s/{token}/download", params={"path": "/folder/a.txt"}, **visitor)
     api.ask("get", "/s/{token}/thumbnail", params={"path": "/dot.png"}, **visitor)
+    assert api.ask("post", "/s/{token}/encoding", data="Größe".encode("latin-1"), **visitor).json() == {"encoding": "windows-1252"}
     api.ask("get", "/s/{token}/download_zip", params={"path": "/folder"}, **visitor)
     api.ask("post", "/s/{token}/upload", params={"path": "/b.txt"}, data=b"b", **visitor)
     begin = {"uploadType": "resumable", "path": "/big.bin"}

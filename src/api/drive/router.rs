@@ -207,6 +207,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(search::search),
         routes!(search::contents::search_contents),
         routes!(search::text::file_text),
+        routes!(search::encoding::text_encoding),
         routes!(activity::activity),
         routes!(activity::star),
         routes!(activity::list_starred),
@@ -233,6 +234,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(share::send),
         routes!(share::send_zip),
         routes!(thumbnail::shared_thumbnail),
+        routes!(search::encoding::shared_text_encoding),
         routes!(share::uploads::upload),
         routes!(share::uploads::resume, share::uploads::cancel),
     ]

@@ -85,6 +85,11 @@ pub(super) fn decode(bytes: &[u8], declared: Option<&'static Encoding>) -> Strin
     encoding.decode_with_bom_removal(bytes).0.into_owned()
 }
 
+/// Returns the name in browsers of the encoding in which the search would read a text that begins with `bytes`.
+pub fn encoding_name(bytes: &[u8]) -> &'static str {
+    unicode_encoding(bytes).unwrap_or_else(|| guess(&bytes[window_start(bytes)..], None)).name()
+}
+
 /// Decodes the ASCII in the beginning of a file, which is enough to tell its format.
 pub(super) fn preview(head: &[u8]) -> String {
     unicode_encoding(head).unwrap_or(UTF_8).decode_with_bom_removal(head).0.into_owned()

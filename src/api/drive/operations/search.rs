@@ -1,6 +1,7 @@
 //! `/files/search`: finds entries by words in their names, by their kind and by their date.
 
 pub mod contents;
+pub mod encoding;
 pub mod text;
 
 use axum::Json;

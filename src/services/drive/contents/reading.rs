@@ -3,15 +3,16 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use onggi_admission::ticket;
 use onggi_cluster::ErrorKind;
-use onggi_search::read::{Format, Text};
+use onggi_search::read::{Format, Text, plain};
 use tokio::time::timeout;
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
-use crate::drive::contents::ContentSearch;
 use crate::drive::contents::extractor::TextSource;
+use crate::drive::contents::{ContentSearch, run_blocking};
 use crate::drive::revisions::StoredFile;
 use crate::{BoxError, Result};
 
@@ -34,6 +35,12 @@ impl Excerpt {
         let is_cut = whole.is_cut || whole.text.len() > wanted.end;
         Self { format, encoding: None, text: Text { text: text.to_owned(), is_cut } }
     }
+}
+
+/// Returns the name in browsers of the encoding in which the search would read a text. It needs no index, and so works
+/// when the search is off.
+pub async fn guess_encoding(beginning: Bytes) -> Result<&'static str> {
+    run_blocking(move || plain::encoding_name(&beginning)).await
 }
 
 impl ContentSearch {
