@@ -59,7 +59,8 @@ impl Format {
             return (is_office || claimed == Self::Office).then_some(Self::Office);
         }
         if plain::is_binary(head) {
-            return None;
+            // A document that is damaged or has a password is read nevertheless, so that searches report it.
+            return matches!(claimed, Self::Office | Self::Pdf).then_some(claimed);
         }
         let beginning = plain::preview(head).to_ascii_lowercase();
         Some(if mail::is_mail(&beginning, claimed == Self::Mail) {
@@ -141,12 +142,12 @@ impl Text {
         self.text.push_str(&piece[..fitting]);
     }
 
-    /// Ends a word with a space, a cell with a tab, or a paragraph. The stronger of two separators in a row is kept.
+    /// Ends a word with a space, a cell with a tab, a line, or a paragraph. The stronger of two separators in a row is kept.
     fn separate(&mut self, separator: char) {
         if self.text.is_empty() || self.text.ends_with([PARAGRAPH, separator]) {
             return;
         }
-        if self.text.ends_with([' ', '\t']) {
+        if self.text.ends_with([' ', '\t', '\n']) {
             if separator == ' ' {
                 return;
             }
@@ -176,6 +177,13 @@ mod tests {
         let zip = |member: &str| [&b"PK\x03\x04"[..], &[0; 26], member.as_bytes()].concat();
         assert_eq!(detect("letter.bak", &zip("[Content_Types].xml")), Some(Format::Office));
         assert_eq!(detect("photos.zip", &zip("a.jpg")), None);
+    }
+
+    #[test]
+    fn a_document_that_cannot_be_opened_is_cut() {
+        let with_password = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0\0\0\x3e\0\x03\0";
+        assert_eq!(Format::detect(with_password, Format::Office), Some(Format::Office));
+        assert!(Text::extract(with_password, Format::Office).is_cut);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Splits a text into words, and its words into the terms of the index (docs/internals/search.md).
 //!
 //! Invariant: the position of a term is the number of bytes in the folded words before it. Signs and spaces do not
-//! count, so `e-mail` and `email` are equally long, and a phrase matches through either.
+//! count, so `e-mail` and `email` are equally long, and a phrase matches through either. The end of a paragraph counts
+//! as one byte, so no phrase matches across it.
 
 mod fold;
 mod korean;
@@ -40,6 +41,10 @@ enum Gap {
     Slash,
     Dot,
     Comma,
+    /// The `@` of a mail address.
+    At,
+    /// The end of a paragraph.
+    Paragraph,
     Other,
 }
 
@@ -52,7 +57,8 @@ impl Gap {
         let mut signs = text.chars().filter(is_sign).map(ascii_sign);
         let ends_line = text.contains(['\n', '\r', '\u{C}']);
         match (signs.next(), signs.next()) {
-            _ if text.contains([PARAGRAPH, '\t']) => Self::Other,
+            _ if text.contains(PARAGRAPH) => Self::Paragraph,
+            _ if text.contains('\t') => Self::Other,
             (None | Some('-'), None) if ends_line && text.starts_with(SOFT_HYPHEN) => Self::Hyphen,
             (Some('-'), None) if ends_line && !text.starts_with(char::is_whitespace) => Self::Hyphen,
             (None, _) if ends_line => Self::LineEnd,
@@ -63,6 +69,7 @@ impl Gap {
             (Some('/'), None) => Self::Slash,
             (Some('.'), None) => Self::Dot,
             (Some(','), None) => Self::Comma,
+            (Some('@'), None) => Self::At,
             _ => Self::Other,
         }
     }
@@ -104,7 +111,7 @@ pub(crate) struct Term<'a> {
 }
 
 pub(crate) struct Words {
-    /// The folded words, with nothing between them.
+    /// The folded words, with nothing between them but a space for the end of a paragraph.
     letters: String,
     words: Vec<Word>,
 }
@@ -142,6 +149,9 @@ impl Words {
                 gap = if word == "'" { Gap::Hyphen } else { Gap::Other };
                 continue;
             };
+            if gap == Gap::Paragraph {
+                self.letters.push(' ');
+            }
             let start = self.letters.len();
             self.letters.push_str(word);
             self.words.push(Word { letters: start..self.letters.len(), source, gap, is_unspaced, suffix });
@@ -182,7 +192,7 @@ impl Words {
             Gap::Comma => are_numbers && left.len() <= 3 && right.len() == 3,
             Gap::Space => are_letters || (are_numbers && left.len() <= 5 && right.len() >= 2),
             Gap::LineEnd => are_letters,
-            Gap::Empty | Gap::Other => false,
+            Gap::Empty | Gap::At | Gap::Paragraph | Gap::Other => false,
         }
     }
 
@@ -194,16 +204,29 @@ impl Words {
         (joined.len() >= 3 && !is_short_number).then_some(joined)
     }
 
+    /// Returns the sign before a word, if that is a term: the `@` of a mail address, or a dot between digits.
+    fn sign_before(&self, word: &Word) -> Option<&'static str> {
+        let (before, from_word) = self.letters.split_at(word.letters.start);
+        match word.gap {
+            Gap::At => Some("@"),
+            Gap::Dot if before.ends_with(is_digit) && from_word.starts_with(is_digit) => Some("."),
+            _ => None,
+        }
+    }
+
     /// Returns all terms. The positions of equal terms ascend, as the index requires.
     pub(crate) fn terms(&self) -> Vec<Term<'_>> {
         let mut terms = Vec::new();
         for compound in self.compounds() {
             for (index, word) in compound.iter().enumerate() {
+                let position = word.letters.start;
+                if let Some(text) = self.sign_before(word) {
+                    terms.push(Term { text, is_marked: false, position });
+                }
                 if word.is_unspaced {
                     self.push_characters(word, &mut terms);
                     continue;
                 }
-                let position = word.letters.start;
                 // A space may also stand between two telephone numbers.
                 let is_hyphenated = compound.get(index + 1).is_some_and(|next| next.gap == Gap::Hyphen);
                 if (index <= SKIPPED_WORDS_MAX || (is_hyphenated && word.gap != Gap::Hyphen))

@@ -7,7 +7,7 @@ use crate::read::{HEAD_BYTES, Text};
 use crate::words::PARAGRAPH;
 
 const UNSHOWN: &str = "script style template noscript iframe noembed rt rp";
-const BLOCKS: &str = "address article aside blockquote body br caption dd details div dl dt fieldset figcaption figure \
+const BLOCKS: &str = "address article aside blockquote body caption dd details div dl dt fieldset figcaption figure \
                       footer form h1 h2 h3 h4 h5 h6 header hr legend li main nav ol option p pre section summary table \
                       text textarea title tr ul";
 
@@ -66,6 +66,8 @@ pub(super) fn append(html: &str, text: &mut Text) {
         }
         match name.as_slice() {
             b"td" | b"th" => text.separate('\t'),
+            // Mail programs wrap their lines with it, so a phrase may go on.
+            b"br" => text.separate('\n'),
             // A link may begin inside a word, and Japanese has no spaces around it.
             b"a" if is_in_sentence => {}
             // Only styles separate the links of a menu.

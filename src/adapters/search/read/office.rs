@@ -57,9 +57,13 @@ const MEMBERS: [(&str, Member); 19] = [
     ("contents/section", Member::Runs),
 ];
 
-/// Appends the text of an office file. Of a file that is damaged or too large, it appends as much as can be read.
+/// Appends the text of an office file. Of a file that is damaged or too large, it appends as much as can be read,
+/// and marks the text as cut.
 pub(super) fn append(zip: &[u8], text: &mut Text) {
-    let Ok(archive) = ZipArchive::from_slice(zip) else { return };
+    let Ok(archive) = ZipArchive::from_slice(zip) else {
+        text.is_cut = true;
+        return;
+    };
     let mut bytes_left = UNPACKED_BYTES_MAX;
     let mut workbook = Workbook::default();
     'all: for (prefix, kind) in MEMBERS {
@@ -71,13 +75,18 @@ pub(super) fn append(zip: &[u8], text: &mut Text) {
             if !name.ends_with(".xml") || !name.starts_with(prefix) {
                 continue;
             }
-            let Ok(packed) = archive.get_entry(member.wayfinder()) else { continue };
+            let Ok(packed) = archive.get_entry(member.wayfinder()) else {
+                text.is_cut = true;
+                continue;
+            };
             let packed = packed.data();
             let limit = bytes_left.min(MEMBER_BYTES_MAX);
             let unpacked = if member.compression_method() == CompressionMethod::STORE {
                 Cow::Borrowed(&packed[..packed.len().min(limit)])
             } else {
-                Cow::Owned(decompress_to_vec_with_limit(packed, limit).unwrap_or_else(|error| error.output))
+                let unpacked = decompress_to_vec_with_limit(packed, limit);
+                text.is_cut |= unpacked.is_err();
+                Cow::Owned(unpacked.unwrap_or_else(|error| error.output))
             };
             bytes_left = bytes_left.saturating_sub(unpacked.len());
             text.is_cut |= unpacked.len() >= limit;

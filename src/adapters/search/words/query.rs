@@ -2,6 +2,7 @@
 //! name all evaluate the same clauses, each from its own positions of terms.
 
 use std::cmp::Reverse;
+use std::net::Ipv4Addr;
 
 use crate::words::fold::is_in_word;
 use crate::words::{Gap, Term, WORD_END, Word, Words, cut, fold, is_digit, korean};
@@ -121,7 +122,10 @@ impl Clause {
         }
         // `INV-42` is not the beginning of `INV-421`.
         let ends_identifier = words.words.len() > 1 && words.text_of(last).ends_with(is_digit);
-        let is_open = text.ends_with('*') || (!is_quoted && !ends_identifier && text.ends_with(is_in_word));
+        // Nor is `ann@example.co` the beginning of `ann@example.com`.
+        let ends_address = last.gap == Gap::Dot && text.contains('@');
+        let is_complete = is_quoted || ends_identifier || ends_address || !text.ends_with(is_in_word);
+        let is_open = text.ends_with('*') || !is_complete;
         let group = |compound: &[Word]| {
             let is_last = compound.last().is_some_and(|word| word.letters.end == bytes);
             match compound {
@@ -129,7 +133,14 @@ impl Clause {
                 _ => spaced_spellings(&words, compound, is_last && is_open),
             }
         };
-        let groups = words.compounds().map(group).collect();
+        let mut groups: Vec<Vec<Spelling>> = words.compounds().map(group).collect();
+        if let Some(last_group) = groups.last_mut() {
+            last_group.extend(padded_decimal(&words));
+        }
+        let signs = required_signs(&words);
+        if !signs.is_empty() {
+            groups.push(vec![signs]);
+        }
         Some(Self { groups, bytes })
     }
 
@@ -177,6 +188,43 @@ impl Clause {
         });
         positions
     }
+}
+
+/// Returns the signs that a text must have where the query has them: the `@` of a mail address, and the dots of an IP
+/// address or a version. Without its dots, `10.0.3.7` would find any row of a table with these four numbers.
+fn required_signs(words: &Words) -> Spelling {
+    let mut signs = Spelling::new();
+    for dotted in words.words.chunk_by(|_, right| words.sign_before(right) == Some(".")) {
+        let needs_dots = is_address_or_version(words, dotted);
+        for word in dotted {
+            if let Some(sign) = words.sign_before(word)
+                && (word.gap == Gap::At || needs_dots)
+            {
+                signs.push(Probe::new(sign, word.letters.start, Mark::Without));
+            }
+        }
+    }
+    signs
+}
+
+/// Tells `10.0.3.7` and `1.12.3` from numbers that people also write with other signs: `9.90`, `1.250.000`, and
+/// telephone numbers like `06.12.34.56.78`.
+fn is_address_or_version(words: &Words, dotted: &[Word]) -> bool {
+    let numbers: Vec<&str> = dotted.iter().map(|word| words.text_of(word)).collect();
+    let has_leading_zero = numbers.iter().any(|number| number.len() > 1 && number.starts_with('0'));
+    let has_short_group = numbers.iter().skip(1).any(|number| number.len() < 3);
+    (numbers.len() > 2 && has_short_group && !has_leading_zero) || numbers.join(".").parse::<Ipv4Addr>().is_ok()
+}
+
+/// Spells the last digit of `98765.4` as `40`, because prices are shown with two decimals.
+fn padded_decimal(words: &Words) -> Option<Spelling> {
+    let [whole @ .., decimal] = &words.words[..] else { return None };
+    let is_decimal = decimal.letters.len() == 1
+        && matches!(decimal.gap, Gap::Dot | Gap::Comma)
+        && whole.iter().all(|word| word.gap != decimal.gap)
+        && words.letters.chars().all(is_digit);
+    let padded = format!("{}0", words.text_of(decimal));
+    is_decimal.then(|| vec![Probe::new(&padded, decimal.letters.start, Mark::Without)])
 }
 
 /// Spells a compound word by word, and as one word. `is_open` means that its last word may be only a beginning.
@@ -266,7 +314,13 @@ impl NameQuery {
             let is_bare = piece.starts_with(is_in_word) && piece.ends_with(is_in_word);
             (fold(piece), if is_bare { Clause::new(piece, is_quoted) } else { None })
         };
-        Self { words: pieces(text).into_iter().map(word).collect() }
+        let mut pieces = pieces(text);
+        pieces.retain(|(piece, _)| !piece.is_empty());
+        if pieces.is_empty() {
+            // Quotes around nothing are ordinary signs. An empty query matches all names.
+            pieces.push((text.trim(), false));
+        }
+        Self { words: pieces.into_iter().map(word).collect() }
     }
 
     pub fn matches(&self, name: &str) -> bool {

@@ -1,7 +1,7 @@
 use crate::words::{NameQuery, Query};
 
 /// Texts, each with queries that find it and queries that do not. The tests of the index use them, too.
-pub(crate) const CASES: [(&str, &[&str], &[&str]); 17] = [
+pub(crate) const CASES: [(&str, &[&str], &[&str]); 21] = [
     (
         "Pay INV-2026-0042 by 2026-03-14T10:30:00Z.",
         &["inv-2026-0042", "INV20260042", "0042", "2026-0042", "INV-2026", "INV-2026-004*", "2026-03-14", "10:30"],
@@ -35,6 +35,18 @@ pub(crate) const CASES: [(&str, &[&str], &[&str]); 17] = [
         &["\"annual reports\"", "“the annual”", "\"annual", "c++", "\"an email\"", "mail,annual"],
         &["\"annual report\"", "\"reports annual\"", "c#", "an-nual-x"],
     ),
+    (
+        "10,0,3,7\t192\t168\t100\t200 and 06 12 34 56 78, by ann-lee example.org",
+        &["10,0,3,7", "0,3", "06.12.34.56.78"],
+        &["10.0.3.7", "192.168.100.200", "ann-lee@example.org"],
+    ),
+    (
+        "Hosts 10.0.3.7:80 and 192.168.100.200 of ann@example.com, 지우@회사.example",
+        &["10.0.3.7", "10.0.3.7:80", "10.0.3", "192.168.100.200", "ann@exam", "ann@example.co*", "지우@회사.example"],
+        &["ann@example.co"],
+    ),
+    ("Total 98,765.40 in 1.2.30", &["98765.4", "98.765,4", "98765.40"], &["98765.5", "1.2.3"]),
+    ("Form INV\u{2029}2026 is annual\u{2029}report", &["annual report"], &["INV-2026", "\"annual report\""]),
     ("grade C for kilns", &["kiln", "c"], &["c++", "ki", "\"kiln\"", "ilns"]),
     (
         "your under\u{ad}\n\u{2010}\nstanding of co-\r\noperation, I N V O I C E",
@@ -87,7 +99,7 @@ fn the_line_has_most_of_the_query() {
 #[test]
 fn names_match_like_texts_and_in_the_middle_of_words() {
     let matches = |query: &str, name: &str| NameQuery::new(query).matches(name);
-    assert!(matches("resume LODZ sum", "Résumé Łódź.pdf") && matches("", "a"));
+    assert!(matches("resume LODZ sum", "Résumé Łódź.pdf") && matches("", "a") && !matches("\"\"", "a"));
     assert!(matches("INV-2026-0042 .pdf", "inv_2026_0042.pdf") && !matches("INV-2026-0042", "INV-2025-0042 2026.pdf"));
     assert!(matches("\"annual report\"", "Annual_Report.txt") && !matches("\"annual report\"", "report annual.txt"));
     assert!(

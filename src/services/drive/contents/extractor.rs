@@ -42,7 +42,7 @@ const CUT: u8 = 78;
 const SOURCE_BYTES_MAX: u64 = 64 << 20;
 /// The first read of a file takes this much, which is all of most texts.
 const FIRST_READ_BYTES: u64 = 64 << 10;
-/// Larger pictures, videos and sounds are not opened at all, which saves a seek for each.
+/// Larger pictures, videos and sounds are not opened at all, which saves a seek for each. SVG is text.
 const MEDIA_BYTES_MAX: u64 = 1 << 20;
 /// The cache's overhead for an item, besides its text.
 const ITEM_BYTES: u64 = 256;
@@ -76,7 +76,7 @@ impl TextSource {
         let Some(file) = entry.record.file() else { return Ok(None) };
         let media_type = file.head.headers.content_type.as_deref().unwrap_or_default();
         let is_media = ["image/", "video/", "audio/"].iter().any(|kind| media_type.starts_with(kind));
-        if is_media && file.head.bytes > MEDIA_BYTES_MAX {
+        if is_media && !media_type.starts_with("image/svg") && file.head.bytes > MEDIA_BYTES_MAX {
             return Ok(None);
         }
         let revision = file.head.clone();
@@ -232,9 +232,8 @@ impl Extractor {
         let output_bytes = output.metadata()?.len() as usize;
         let mut written = vec![0; output_bytes.min(self.text_bytes_max)];
         output.read_exact_at(&mut written, 0)?;
-        // Any other signal means that the process has reached a limit of the sandbox.
-        let is_stopped = is_unconfined || status.signal().is_some() || status.code() == Some(CUT.into());
-        let is_cut = is_stopped || output_bytes > written.len();
+        // The process also fails at a limit of the sandbox, and if a PDF is damaged or has a password.
+        let is_cut = !status.success() || output_bytes > written.len();
         let text = String::from_utf8(written).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into());
         Ok(Text { text, is_cut })
     }
