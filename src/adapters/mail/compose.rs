@@ -78,7 +78,7 @@ impl MailComposer<'_> {
         if !is_transactional {
             let english = "Choose which mail you get:";
             let korean = "받을 메일을 선택할 수 있습니다:";
-            paragraphs.push(vec![self.localized(english, korean), format!("{origin}/devices")]);
+            paragraphs.push(vec![self.localized(english, korean), format!("{origin}/settings/mail")]);
         }
         let text = |lines: &Vec<String>| {
             lines.iter().map(|text| sanitize_line(text, LINE_CHARS_MAX) + "\n").collect::<String>()

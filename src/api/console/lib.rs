@@ -16,7 +16,7 @@ use http::{HeaderMap, Uri};
 use onggi_web_middleware::routes::get;
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 24] = [
+const PAGES: [&str; 28] = [
     "/",
     "/drive",
     "/drive/",
@@ -30,6 +30,10 @@ const PAGES: [&str; 24] = [
     "/trash",
     "/with-me",
     "/shared",
+    "/mentions",
+    "/settings/password",
+    "/settings/factors",
+    "/settings/mail",
     "/devices",
     "/mail",
     "/connect",
