@@ -149,6 +149,9 @@ pub enum GrantKind {
     /// `lineage` ties the grant to the key's secret. It never authenticates the account that stores it.
     #[tag(4, level = 4)]
     KeyConsole,
+    /// A public key for SFTP. `token` is its SHA-256 fingerprint, and `client` is the name of its algorithm.
+    #[tag(5, level = 4)]
+    SshKey,
 }
 
 /// The challenge that the client must meet with a code (RFC 7636), and the sign-in that it gets.

@@ -88,7 +88,7 @@ impl Setting for ForwardedHeader {
     }
 }
 
-const fn at_least_one(count: usize) -> NonZeroUsize {
+pub(crate) const fn at_least_one(count: usize) -> NonZeroUsize {
     match NonZeroUsize::new(count) {
         Some(count) => count,
         None => NonZeroUsize::MIN,

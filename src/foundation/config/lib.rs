@@ -19,6 +19,7 @@ pub mod remotes;
 pub mod s3;
 pub mod section;
 pub mod setting;
+pub mod sftp;
 mod source;
 pub mod storage;
 pub mod tls;
@@ -43,6 +44,7 @@ use crate::regions::RegionsConfig;
 use crate::remotes::RemotesConfig;
 use crate::s3::S3Config;
 use crate::section::{Key, Section};
+use crate::sftp::SftpConfig;
 use crate::source::{Assignment, DEFAULT_FILE, Source};
 use crate::storage::{StorageConfig, absolute};
 use crate::tls::TlsConfig;
@@ -54,6 +56,7 @@ pub struct Config {
     pub node: NodeConfig,
     pub s3: S3Config,
     pub web: WebConfig,
+    pub sftp: SftpConfig,
     pub tls: TlsConfig,
     pub gateway: GatewayConfig,
     pub storage: StorageConfig,
@@ -167,6 +170,7 @@ impl Config {
             self.node.settings(),
             self.s3.settings(),
             self.web.settings(),
+            self.sftp.settings(),
             self.tls.settings(),
             self.gateway.settings(),
             self.storage.settings(),
@@ -200,6 +204,7 @@ impl Config {
             NodeConfig::NAME => self.node.set(key, text),
             S3Config::NAME => self.s3.set(key, text),
             WebConfig::NAME => self.web.set(key, text),
+            SftpConfig::NAME => self.sftp.set(key, text),
             TlsConfig::NAME => self.tls.set(key, text),
             GatewayConfig::NAME => self.gateway.set(key, text),
             StorageConfig::NAME => self.storage.set(key, text),
@@ -254,7 +259,8 @@ impl Config {
     }
 
     fn missing_trusted_proxies(&self) -> Vec<String> {
-        let listeners = [("s3", self.s3.proxy_protocol), ("web", self.web.proxy_protocol)];
+        let listeners =
+            [("s3", self.s3.proxy_protocol), ("web", self.web.proxy_protocol), ("sftp", self.sftp.proxy_protocol)];
         let listeners =
             listeners.into_iter().filter(|(_, is_enabled)| *is_enabled && self.gateway.trusted_proxies.is_empty());
         let problem = |(listener, _)| {

@@ -188,13 +188,13 @@ impl Account {
     /// Returns whether a grant of this user is still valid.
     pub(super) fn is_grant_valid(&self, grant: &GrantRecord, now: LatestTime) -> bool {
         let password_generation = self.password.as_ref().map(|password| match grant.kind {
-            GrantKind::AppPassword => password.app_passwords,
+            GrantKind::AppPassword | GrantKind::SshKey => password.app_passwords,
             GrantKind::SignIn { .. } | GrantKind::Console | GrantKind::KeyConsole | GrantKind::Code(_) => {
                 password.sign_ins
             }
         });
         let lifetime = match grant.kind {
-            GrantKind::AppPassword => Duration::MAX,
+            GrantKind::AppPassword | GrantKind::SshKey => Duration::MAX,
             GrantKind::SignIn { .. } => REFRESH_TOKEN_LIFETIME,
             GrantKind::Console => CONSOLE_SESSION_LIFETIME,
             GrantKind::Code(_) => SHOWN_CODE_LIFETIME,

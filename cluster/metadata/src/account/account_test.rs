@@ -104,6 +104,7 @@ fn list(group: &TestGroup) -> String {
             GrantKind::Console => "console",
             GrantKind::KeyConsole => "key console",
             GrantKind::AppPassword => "app password",
+            GrantKind::SshKey => "ssh key",
             GrantKind::Code(_) => "code",
         };
         let access: Vec<u8> = grant.access.iter().map(|access| access.token[0]).collect();

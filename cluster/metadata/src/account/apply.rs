@@ -236,7 +236,9 @@ pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &Renew
     let rotates = match &grant.kind {
         GrantKind::SignIn { rotates } => *rotates,
         GrantKind::Code(terms) => terms.rotates,
-        GrantKind::Console | GrantKind::KeyConsole | GrantKind::AppPassword => return Err(Refusal::NoSuchGrant.into()),
+        GrantKind::Console | GrantKind::KeyConsole | GrantKind::AppPassword | GrantKind::SshKey => {
+            return Err(Refusal::NoSuchGrant.into());
+        }
     };
     if grant.lineage != change.lineage {
         return Err(Refusal::NoSuchGrant.into());
@@ -337,7 +339,7 @@ impl GrantClass {
     fn from_kind(kind: &GrantKind) -> Self {
         match kind {
             GrantKind::SignIn { .. } | GrantKind::Console => Self::SignIns,
-            GrantKind::AppPassword => Self::AppPasswords,
+            GrantKind::AppPassword | GrantKind::SshKey => Self::AppPasswords,
             GrantKind::Code(_) => Self::Codes,
             GrantKind::KeyConsole => Self::KeySessions,
         }
