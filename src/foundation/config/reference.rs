@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 19] {
+fn sections() -> [(&'static str, &'static str); 20] {
     fn name_and_about<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
@@ -56,6 +56,7 @@ fn sections() -> [(&'static str, &'static str); 19] {
         name_and_about::<super::NodeConfig>(),
         name_and_about::<super::S3Config>(),
         name_and_about::<super::WebConfig>(),
+        name_and_about::<super::SftpConfig>(),
         name_and_about::<super::TlsConfig>(),
         name_and_about::<super::GatewayConfig>(),
         name_and_about::<super::StorageConfig>(),

@@ -200,6 +200,8 @@ reasons! {
     "passkey_not_verified" => PasskeyNotVerified,
     "app_password_needs_name" => AppPasswordNeedsName,
     "app_password_cannot_manage" => AppPasswordCannotManage,
+    "invalid_ssh_key" => InvalidSshKey,
+    "ssh_key_exists" => SshKeyExists,
     "too_many_credentials" => TooManyCredentials { max: u64 },
 
     // Single sign-on.
