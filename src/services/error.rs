@@ -345,6 +345,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::TooManyCodes { .. }
         | Refusal::TooManyPasskeys { .. }
         | Refusal::LastFactor
+        | Refusal::LastManager
         | Refusal::NotVersioned
         | Refusal::ReplicationStands
         | Refusal::NoObjectLock

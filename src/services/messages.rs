@@ -98,6 +98,7 @@ fn reason_for_refusal(refusal: &Refusal) -> Option<Reason> {
         Refusal::NoSuchRevision => Reason::NoSuchRevision,
         Refusal::NotAMember => Reason::NotAMember,
         Refusal::RoleForbids => Reason::RoleForbids,
+        Refusal::LastManager => Reason::LastManager,
         Refusal::TransferExists => Reason::TransferExists,
         Refusal::TooManyTransfers => Reason::TooManyTransfers,
         Refusal::FolderSealed => Reason::FolderSealed,

@@ -10,7 +10,7 @@ use onggi_cluster::metadata::account::person::PersonChange;
 use onggi_cluster::metadata::account::team::{self, TeamChange};
 use onggi_cluster::metadata::account::{GrantKind, GrantRecord, PasswordHash, SetPassword};
 use onggi_cluster::metadata::dialect::Dialect;
-use onggi_cluster::metadata::mail::{MailChange, MailKind};
+use onggi_cluster::metadata::mail::{AnnounceFullSpace, Fullness, MailChange, MailKind, MailNote};
 use onggi_cluster::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::remote::{RemoteChange, RemoteUse, remote_by_name};
@@ -53,6 +53,7 @@ pub async fn fill(home: &Store, other: &Store, webhook: SocketAddr) -> Owners {
         "team create sales",
         "team add sales ben",
         "space create market",
+        "space rename market Marketplace",
         "space add market ann --role manager",
         "space add market sales --team --role viewer",
         "encryption-key create payroll",
@@ -71,7 +72,7 @@ pub async fn fill(home: &Store, other: &Store, webhook: SocketAddr) -> Owners {
     }
     fill_sign_ins(home, ann, ben).await;
     fill_departures(home, ben, market).await;
-    fill_mail(home, ben).await;
+    fill_mail(home, ben, market).await;
     fill_remotes(home, ben).await;
     fill_transfers(home, ann, ben).await;
     home.commit_system(SystemChange::SetTolerance { failures: 1 }).await;
@@ -159,7 +160,7 @@ async fn fill_departures(home: &Store, user: UserId, space: UserId) {
 }
 
 /// Queues mail, which stays in the queue because no mail server is configured.
-async fn fill_mail(home: &Store, user: UserId) {
+async fn fill_mail(home: &Store, user: UserId, space: UserId) {
     let address = "ben@example.com".to_owned();
     let changes = [
         MailChange::SetMailAddress { user, address: Some(address.clone()), is_managed: false },
@@ -176,6 +177,10 @@ async fn fill_mail(home: &Store, user: UserId) {
     for change in changes {
         home.commit_system(SystemChange::ChangeMail(change)).await;
     }
+    let fullness = Fullness { quota_bytes: 1, is_nearly_full: true };
+    let note = MailNote { by: String::new(), sealed: Bytes::from_static(b"a notice") };
+    home.commit_system(SystemChange::AnnounceFullSpace(AnnounceFullSpace { space, fullness, to: vec![user], note }))
+        .await;
 }
 
 async fn fill_transfers(home: &Store, from: UserId, to: UserId) {

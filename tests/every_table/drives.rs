@@ -68,6 +68,8 @@ async fn fill_attachments(drive: &Drive<'_>, file: EntryId) {
     drive.change(TreeChange::CreateLink { link }).await;
     let change = CommentChange::PostComment { token: [9; 16], text: "Is it enough?".to_owned() };
     drive.change(TreeChange::Comment { file, change }).await;
+    let change = CommentChange::NoteNotified { number: 1, users: vec![UserId::ROOT] };
+    drive.change(TreeChange::Comment { file, change }).await;
     let property =
         DavProperty { namespace: "urn:test".to_owned(), name: "colour".to_owned(), content: "red".to_owned() };
     let next = DavRecord { step: 1, properties: vec![property], locks: Vec::new() };

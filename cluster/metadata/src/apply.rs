@@ -122,6 +122,8 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             account::apply::create_user(draft, name, *admin, *quota_bytes)
         }
         SystemChange::CreateSpace { name, quota_bytes } => account::space::create(draft, name, *quota_bytes),
+        SystemChange::RenameSpace { space, title } => account::space::rename(draft, *space, title),
+        SystemChange::AnnounceFullSpace(notice) => crate::mail::apply::announce_full_space(draft, notice),
         SystemChange::UpdateUser { user, enabled, quota_bytes } => {
             account::apply::update_user(draft, *user, *enabled, *quota_bytes)
         }

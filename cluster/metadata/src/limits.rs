@@ -136,6 +136,11 @@ static TABLE: &[Row] = &[
     // The folded form of a name may be longer than the name.
     row("the name of the team", 4 * characters(TEAM_NAME_CHARACTERS), &["TeamName.name", "TeamName.key"]),
     row(
+        "the name of the space",
+        4 * characters(USER_NAME_CHARACTERS),
+        &["SpaceTitleRecord.text", "SpaceTitleRecord.key"],
+    ),
+    row(
         "the user name",
         characters(USER_NAME_CHARACTERS),
         &["CreateUser.name", "CreateSpace.name", "MirroredUser.name", "SignedIn.name", "CreateKeyAsAdmin.maker"],

@@ -148,6 +148,31 @@ pub struct RefusedMail {
     pub problem: String,
 }
 
+/// How full a space was when it refused an upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct Fullness {
+    pub quota_bytes: u64,
+    /// If false, the space had room left, and only the upload was too large.
+    pub is_nearly_full: bool,
+}
+
+/// Tells users that a space has refused an upload. Does nothing unless `query::is_full_space_news` holds.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct AnnounceFullSpace {
+    pub space: UserId,
+    pub fullness: Fullness,
+    pub to: Vec<UserId>,
+    pub note: MailNote,
+}
+
+/// The last notice that a space has refused an upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("full space record")]
+pub struct FullSpaceRecord {
+    pub fullness: Fullness,
+    pub noticed_ms: u64,
+}
+
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum MailResult {
     #[tag(0, level = 3)]

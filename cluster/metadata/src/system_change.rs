@@ -6,6 +6,7 @@ use onggi_types::format::{Decoder, Encoder, Level, Record};
 use crate::account::factor::FactorChange;
 use crate::account::iam::{IamChange, KeyRights, LimitedKeyRecord};
 use crate::account::person::PersonChange;
+use crate::account::space::SpaceTitleRecord;
 use crate::account::team::TeamChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
@@ -14,7 +15,7 @@ use crate::command::effects::Effects;
 use crate::dialect::Dialect;
 use crate::field::Field;
 use crate::id::{BucketId, ClusterId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
-use crate::mail::MailChange;
+use crate::mail::{AnnounceFullSpace, MailChange};
 use crate::master_keys::MasterKeysRecord;
 use crate::membership::disk_kind::DiskKindRecord;
 use crate::membership::partition_map::PartitionMap;
@@ -46,6 +47,10 @@ pub enum SystemChange {
     #[tag(155, level = 3)]
     #[effects(regions = Announced)]
     CreateSpace { name: String, quota_bytes: Option<u64> },
+    /// Sets the title that people see in place of a space's name. Refused if another space has this title.
+    #[tag(171, level = 4)]
+    #[effects(regions = Local)]
+    RenameSpace { space: UserId, title: SpaceTitleRecord },
     #[tag(3, level = 1)]
     #[effects(regions = Announced)]
     UpdateUser { user: UserId, enabled: Option<bool>, quota_bytes: Option<Option<u64>> },
@@ -299,6 +304,9 @@ pub enum SystemChange {
     #[tag(170, level = 3 as MAIL_LEVEL)]
     #[effects(regions = Sent)]
     ChangeMail(MailChange),
+    #[tag(172, level = 4 as FULL_SPACE_LEVEL)]
+    #[effects(regions = Local)]
+    AnnounceFullSpace(AnnounceFullSpace),
     #[tag(92, level = 2 as NAMED_KEYS_LEVEL)]
     #[effects(regions = Local)]
     ChangeNamedKey { name: String, change: KeyChange },

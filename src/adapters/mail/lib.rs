@@ -15,12 +15,13 @@ use onggi_formats::reason::{Message, Reason};
 const ADDRESS_BYTES_MAX: usize = 254;
 
 /// An address that every mail server accepts: in ASCII, without a display name, quotes or an IP address in brackets.
+/// An international domain is kept in punycode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailAddress(Address);
 
 impl MailAddress {
     pub fn parse(text: &str) -> Result<Self, Message> {
-        let text = text.trim();
+        let text = with_ascii_domain(text.trim()).unwrap_or_default();
         let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\[]<>:,".contains(&byte));
         let address = if is_plain && text.len() <= ADDRESS_BYTES_MAX { text.parse::<Address>().ok() } else { None };
         address.map(Self).ok_or_else(|| {
@@ -31,11 +32,39 @@ impl MailAddress {
     pub fn text(&self) -> String {
         self.0.to_string()
     }
+
+    /// Returns the form that all spellings of an address share: in lower case, with the domain in punycode. Returns
+    /// `None` if the text is not an address.
+    pub fn key(text: &str) -> Option<String> {
+        with_ascii_domain(text.trim()).map(|address| address.to_ascii_lowercase())
+    }
+}
+
+fn with_ascii_domain(text: &str) -> Option<String> {
+    // A character of the typed form has at most four bytes, and at least one in punycode.
+    if text.len() > 4 * ADDRESS_BYTES_MAX {
+        return None;
+    }
+    let (local_part, domain) = text.rsplit_once('@')?;
+    if domain.is_ascii() {
+        return Some(text.to_owned());
+    }
+    Some(format!("{local_part}@{}", idna::domain_to_ascii_strict(domain).ok()?))
 }
 
 #[cfg(test)]
 mod tests {
     use crate::MailAddress;
+
+    #[test]
+    fn an_address_has_one_key_in_all_its_spellings() {
+        assert_eq!(MailAddress::parse("Ann@Bücher.example").unwrap().text(), "Ann@xn--bcher-kva.example");
+        for typed in ["ann@bücher.example", " ANN@BU\u{308}CHER.Example", "Ann@XN--BCHER-KVA.example"] {
+            assert_eq!(MailAddress::key(typed).unwrap(), "ann@xn--bcher-kva.example");
+        }
+        assert_eq!(MailAddress::key("ann"), None);
+        assert!(MailAddress::parse("ann@bü cher.example").is_err());
+    }
 
     #[test]
     fn an_address_cannot_name_several_recipients() {

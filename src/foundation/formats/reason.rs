@@ -167,6 +167,8 @@ reasons! {
     "space_not_empty" => SpaceNotEmpty,
     "invalid_space_name" => InvalidSpaceName { max: usize },
     "space_name_not_folder_name" => SpaceNameNotFolderName,
+    "last_manager" => LastManager,
+    "ambiguous_mail_address" => AmbiguousMailAddress,
 
     // Buckets.
     "bucket_name_taken" => BucketNameTaken,

@@ -99,6 +99,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
         draft.delete_if_present(SystemSpace.spread_keys(user))?;
     }
     draft.delete_if_present(SystemSpace.team_space(user))?;
+    draft.delete_if_present(SystemSpace.space_title(user))?;
     draft.delete(SystemSpace.user(user));
     draft.delete(SystemSpace.user_name(&record.name));
     Ok(Outcome::Done)

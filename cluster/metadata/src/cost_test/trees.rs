@@ -265,6 +265,7 @@ fn sharing(bed: &mut Bed) {
     });
     bed.flat(TreeChange::RemoveMember { folder, user: ANN });
     bed.linear(TreeChange::SetMember { folder, user: ANN, role: MemberRole::Viewer });
+    bed.flat(TreeChange::StepDown { user: ANN, role: Some(MemberRole::Viewer), successor: None });
     bed.linear(OwnerChange::NoteShared { by: ANN, folder: EntryId(u64::MAX) });
     bed.flat(OwnerChange::ForgetShared { by: ANN, folder: EntryId(u64::MAX), noted_ms: bed.time_ms });
     bed.flat(TreeChange::SetDav { entry: folder, next: DavRecord { step: 1, ..DavRecord::default() } });

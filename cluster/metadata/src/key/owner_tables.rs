@@ -310,6 +310,11 @@ keys! {
         /// `CommentBytesRecord` of an author.
         0xA3 comment_bytes = CommentBytes(UserId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A mark: the comment has notified the user. `time_ms` is when the comment was posted.
+        0xBE mention = Mention { user: UserId, time_ms: Inverted<u64>, file: EntryId, number: u64 },
+            /// The mentions of a user, newest first.
+            mentions_of(user: UserId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// `PathBoundRecord` of a folder.
         0x60 path_bound = PathBound(EntryId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;

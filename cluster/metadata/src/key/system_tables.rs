@@ -218,6 +218,12 @@ keys! {
         /// A mark: the user is a team space.
         0x78 team_space = TeamSpace(UserId);
             backup: Copied, regions: Decides, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `SpaceTitleRecord` of a space that was renamed.
+        0xBC space_title = SpaceTitle(UserId), space_titles();
+            backup: Copied, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `FullSpaceRecord`
+        0xBD full_space = FullSpace(UserId);
+            backup: Omitted, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
         /// `PersonRecord`
         0x23 person = Person(UserId), persons();
             backup: Copied, regions: Decides, split: Stays, delete: Deleted, quota: Free, bytes: None, key: Sealed;

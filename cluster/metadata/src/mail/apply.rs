@@ -8,7 +8,9 @@ use crate::apply::{Decision, Draft};
 use crate::id::UserId;
 use crate::key::SystemSpace;
 use crate::mail::query::{self, Recipient};
-use crate::mail::{ContactRecord, MailChange, MailKind, MailLinkRecord, MailNote, outbox};
+use crate::mail::{
+    AnnounceFullSpace, ContactRecord, FullSpaceRecord, MailChange, MailKind, MailLinkRecord, MailNote, outbox,
+};
 use crate::outcome::{Outcome, Refusal};
 use crate::region::accounts::raise_revision;
 
@@ -56,12 +58,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
             put_link(draft, *user, *kind, link, Some(sealed.clone()))?;
         }
         MailChange::UseMailLink { user, token, password } => use_link(draft, *user, token, password.clone())?,
-        MailChange::QueueNote { to, kind, note } => {
-            let to = query::recipient(draft.view(), *to)?;
-            if let Some(to) = to.filter(|to| !kind.is_link() && to.address_for(*kind).is_some()) {
-                outbox::add(draft, to.user.id, *kind, note.clone())?;
-            }
-        }
+        MailChange::QueueNote { to, kind, note } => queue_note(draft, *to, *kind, note)?,
         MailChange::SettleMail { to, kind, number, notes, more, result } => {
             if let Some(mail) = query::queued_mail(draft.view(), *to, *kind)?.filter(|mail| mail.number == *number) {
                 outbox::settle(draft, mail, *notes as usize, *more, result)?;
@@ -75,6 +72,25 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
         MailChange::AnnounceAlarms { news: alarm_changes } => outbox::announce(draft, alarm_changes)?,
     }
     Ok(Outcome::Done)
+}
+
+pub(crate) fn announce_full_space(draft: &mut Draft<'_>, notice: &AnnounceFullSpace) -> Decision<Outcome> {
+    if query::is_full_space_news(draft.view(), notice.space, notice.fullness, draft.time_ms)? {
+        let record = FullSpaceRecord { fullness: notice.fullness, noticed_ms: draft.time_ms };
+        draft.put(SystemSpace.full_space(notice.space), &record);
+        for user in &notice.to {
+            queue_note(draft, *user, MailKind::Uploads, &notice.note)?;
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn queue_note(draft: &mut Draft<'_>, to: UserId, kind: MailKind, note: &MailNote) -> Decision<()> {
+    let recipient = query::recipient(draft.view(), to)?;
+    if !kind.is_link() && recipient.is_some_and(|recipient| recipient.address_for(kind).is_some()) {
+        outbox::add(draft, to, kind, note.clone())?;
+    }
+    Ok(())
 }
 
 fn existing_recipient(draft: &Draft<'_>, user: UserId) -> Decision<Recipient> {
@@ -145,6 +161,7 @@ fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Op
 
 pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     draft.delete_if_present(SystemSpace.contact(user))?;
+    draft.delete_if_present(SystemSpace.full_space(user))?;
     for kind in MailKind::LINKS.into_iter().chain(MailKind::NOTICES).chain([MailKind::PasswordSet]) {
         revoke_link(draft, user, kind)?;
         draft.delete_if_present(SystemSpace.mail_budget(user, kind.number()))?;

@@ -11,8 +11,13 @@ use crate::expiry::LatestTime;
 use crate::id::UserId;
 use crate::key::SystemSpace;
 use crate::mail::outbox::{AHEAD_MAX_MS, lifetime_ms};
-use crate::mail::{ContactRecord, MailKind, MailLinkRecord, MailStateRecord, QueuedMailRecord};
+use crate::mail::{
+    ContactRecord, FullSpaceRecord, Fullness, MailKind, MailLinkRecord, MailStateRecord, QueuedMailRecord,
+};
 use crate::view::{MetadataView, record};
+
+/// How long nobody is told again that a space is still full.
+const FULL_SPACE_PAUSE_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 /// A user, with everything that decides which mail the user gets.
 #[derive(Clone, Debug)]
@@ -57,6 +62,23 @@ pub fn recipient(view: &dyn MetadataView, id: UserId) -> Result<Option<Recipient
     let sign_ins = account::query::password(view, id)?.map(|password| password.sign_ins);
     let is_local = view.get(&SystemSpace.person(id))?.is_none() && view.get(&SystemSpace.user_home(id))?.is_none();
     Ok(Some(Recipient { user, contact, sign_ins, is_local }))
+}
+
+/// Returns the address of a user. An address that waits for its confirmation is not returned.
+pub fn address(view: &dyn MetadataView, user: UserId) -> Result<Option<String>> {
+    Ok(record::<ContactRecord>(view, &SystemSpace.contact(user))?.and_then(|contact| contact.address))
+}
+
+/// Returns whether a refused upload in this space is worth a notice: the first one is, and then one after a week, after
+/// a change of the quota, or once the space has become nearly full.
+pub fn is_full_space_news(view: &dyn MetadataView, space: UserId, fullness: Fullness, now_ms: u64) -> Result<bool> {
+    if !account::space::is_space(view, space)? {
+        return Ok(false);
+    }
+    let Some(last) = record::<FullSpaceRecord>(view, &SystemSpace.full_space(space))? else { return Ok(true) };
+    Ok(now_ms.abs_diff(last.noticed_ms) >= FULL_SPACE_PAUSE_MS
+        || fullness.quota_bytes != last.fullness.quota_bytes
+        || (fullness.is_nearly_full && !last.fullness.is_nearly_full))
 }
 
 pub fn alarm_recipients(view: &dyn MetadataView) -> Result<Vec<Recipient>> {

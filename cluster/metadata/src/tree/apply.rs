@@ -125,6 +125,7 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
         TreeChange::DeclareSession { session, bytes } => session::declare(tree, *session, *bytes),
         TreeChange::SetMember { folder, user, role } => member::set(tree, *folder, *user, *role),
         TreeChange::RemoveMember { folder, user } => member::remove(tree, *folder, *user),
+        TreeChange::StepDown { user, role, successor } => member::step_down(tree, *user, *role, *successor),
         TreeChange::SetDav { entry, next } => dav::set(tree, *entry, next),
     }
 }

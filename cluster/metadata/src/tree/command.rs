@@ -106,6 +106,10 @@ pub enum TreeChange {
     SetMember { folder: EntryId, user: UserId, role: MemberRole },
     #[tag(42, level = 1)]
     RemoveMember { folder: EntryId, user: UserId },
+    /// Gives a member of the root the `role`, or removes the member. If that member is a manager, it is refused unless
+    /// `successor` is another one. The proposer chooses the successor, because a tree knows neither users nor teams.
+    #[tag(171, level = 4 as STEP_DOWN_LEVEL)]
+    StepDown { user: UserId, role: Option<MemberRole>, successor: Option<UserId> },
     #[tag(43, level = 2)]
     SetDav { entry: EntryId, next: DavRecord },
     #[tag(180, level = 3)]

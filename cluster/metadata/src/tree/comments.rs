@@ -1,20 +1,25 @@
 //! Records and limits of comments on files, and who may change which (docs/internals/file-tree.md). `apply::member`
 //! decides who is a member, and the comment service finds mentions in a text.
 //! Cost: posting reads the keys of the author's other comments on the file, `PER_AUTHOR_MAX` at most.
-//! Invariant: only `store` and `remove` write comments, so tokens, counts and bytes equal a full scan.
+//! Invariant: only `store` and `remove` write comments, so tokens, counts and bytes equal a full scan. So do the
+//! mentions, except those that were notified before format level 4.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use onggi_types::format::Level;
 
 use crate::apply::Decision;
 use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{EntryId, UserId};
-use crate::key::TreeSpace;
+use crate::key::{TreeKey, TreeSpace};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::MemberRole;
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::At;
 use crate::tree::query::SharedFolder;
-use crate::tree::query::list::page;
-use crate::view::{MetadataView, first_keys, record};
+use crate::tree::query::list::{page, tree_key};
+use crate::view::{KeyRange, MetadataView, first_keys, record};
 
 pub(crate) const PER_FILE_MAX: u64 = 1_000;
 /// The most comments that one author may write on one file, so that nobody alone can use up the file's limit.
@@ -25,6 +30,8 @@ pub(crate) const AUTHOR_MEBIBYTES_MAX: u64 = 16;
 const OVERHEAD_BYTES: u64 = 256;
 /// The most people whom one comment notifies, over all its edits.
 pub const MENTIONS_MAX: usize = 20;
+/// The format level from which a user's mentions can be listed.
+const MENTIONS_LEVEL: Level = Level(4);
 
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("comment record")]
@@ -98,6 +105,54 @@ pub fn comments(
 
 pub fn comment(view: &dyn MetadataView, space: TreeSpace, file: EntryId, number: u64) -> Result<Option<CommentRecord>> {
     record(view, &space.comment(file, number))
+}
+
+/// Returns the number of comments for those of the files that have any. It skips from one file with comments to the
+/// next, so files without comments cost next to nothing.
+pub fn counts(view: &dyn MetadataView, space: TreeSpace, files: &BTreeSet<EntryId>) -> Result<BTreeMap<EntryId, u64>> {
+    let mut counts = BTreeMap::new();
+    let mut next = files.first();
+    while let Some(from) = next {
+        let range = KeyRange { from: space.comment_count(*from), to: space.comment_count(EntryId(u64::MAX)) };
+        let row = page::<CommentCountRecord>(view, &range, 1)?.pop();
+        let Some((TreeKey::CommentCount(file), CommentCountRecord { count, .. })) = row else { break };
+        if count > 0 && files.contains(&file) {
+            counts.insert(file, count);
+        }
+        next = files.range(EntryId(file.0 + 1)..).next();
+    }
+    Ok(counts)
+}
+
+/// A comment that has notified a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mention {
+    /// When the comment was posted.
+    pub time_ms: u64,
+    pub file: EntryId,
+    pub number: u64,
+}
+
+/// Returns the mentions of a user that follow `after`: newest first, and then by file and number. Their files may be in
+/// the trash, or hidden from the user.
+pub fn mentions(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    user: UserId,
+    after: Option<Mention>,
+    limit: usize,
+) -> Result<Vec<Mention>> {
+    let mut range = space.mentions_of(user);
+    if let Some(Mention { time_ms, file, number }) = after {
+        range = range.after(space.mention(user, time_ms, file, number));
+    }
+    let mut mentions = Vec::new();
+    for key in first_keys(view, &range, limit)? {
+        if let TreeKey::Mention { time_ms, file, number, .. } = tree_key(&key)? {
+            mentions.push(Mention { time_ms, file, number });
+        }
+    }
+    Ok(mentions)
 }
 
 pub(crate) fn has_any(tree: &TreeDraft<'_, '_>, file: EntryId) -> Result<bool> {
@@ -227,6 +282,11 @@ pub(crate) fn store(tree: &mut TreeDraft<'_, '_>, file: EntryId, new: &CommentRe
     draft.put(space.comment_token(file, new.author, &new.token), &CommentTokenRecord { number });
     draft.put(space.comment_count(file), &count);
     draft.put(space.comment_bytes(new.author), &CommentBytesRecord { bytes });
+    if draft.level >= MENTIONS_LEVEL {
+        for user in &new.notified {
+            draft.put_mark(space.mention(*user, new.created_ms, file, number));
+        }
+    }
     Ok(())
 }
 
@@ -237,6 +297,9 @@ fn remove(tree: &mut TreeDraft<'_, '_>, file: EntryId, old: &CommentRecord) -> R
     let draft = &mut *tree.bucket.draft;
     draft.delete(space.comment(file, old.number));
     draft.delete(space.comment_token(file, old.author, &old.token));
+    for user in &old.notified {
+        draft.delete_if_present(space.mention(*user, old.created_ms, file, old.number))?;
+    }
     draft.put(space.comment_count(file), &CommentCountRecord { count: before.count.saturating_sub(1), ..before });
     match bytes {
         0 => draft.delete(space.comment_bytes(old.author)),

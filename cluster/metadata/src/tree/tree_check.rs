@@ -37,6 +37,8 @@ pub(crate) struct TreeRecords {
     comment_tokens: BTreeMap<(EntryId, UserId, [u8; 16]), u64>,
     comment_counts: BTreeMap<EntryId, CommentCountRecord>,
     comment_bytes: BTreeMap<UserId, u64>,
+    /// The user, the time, the file and the number of the comment.
+    mentions: Vec<(UserId, u64, EntryId, u64)>,
     /// The other drive, the entry here and the entry there.
     twins: BTreeSet<(OtherDriveId, EntryId, EntryId)>,
     dormant: BTreeSet<EntryId>,
@@ -105,6 +107,7 @@ impl TreeRecords {
             TreeKey::CommentBytes(author) => {
                 self.comment_bytes.insert(author, CommentBytesRecord::from_bytes(value).unwrap().bytes);
             }
+            TreeKey::Mention { user, time_ms, file, number } => self.mentions.push((user, time_ms, file, number)),
             TreeKey::Stood { entry, seq } => drop(self.former_places.insert((entry, seq))),
             TreeKey::Twin { entry, other } => {
                 let record = TwinRecord::from_bytes(value).unwrap();
@@ -300,6 +303,10 @@ impl TreeRecords {
         }
         assert_eq!(self.comment_tokens, tokens, "comments, and their tokens");
         assert_eq!(self.comment_bytes, bytes, "bytes of comments");
+        for (user, time_ms, file, number) in &self.mentions {
+            let comment = &self.comments[&(*file, *number)];
+            assert!(comment.created_ms == *time_ms && comment.notified.contains(user), "a mention of nobody");
+        }
         for (file, kept) in &self.comment_counts {
             assert!(self.places.contains_key(file), "comments of a file that is gone");
             assert_eq!(kept.count, self.comments.range((*file, 0)..=(*file, u64::MAX)).count() as u64);

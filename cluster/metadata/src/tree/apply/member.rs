@@ -44,6 +44,29 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, folder: EntryId, user: UserId
     Ok(Outcome::Done)
 }
 
+pub(crate) fn step_down(
+    tree: &mut TreeDraft<'_, '_>,
+    user: UserId,
+    role: Option<MemberRole>,
+    successor: Option<UserId>,
+) -> Decision<Outcome> {
+    if is_manager(tree, user)? {
+        let successor = successor.ok_or(Refusal::LastManager)?;
+        if successor == user || !is_manager(tree, successor)? {
+            return Err(Refusal::LastManager.into());
+        }
+    }
+    match role {
+        Some(role) => set(tree, EntryId::ROOT, user, role),
+        None => remove(tree, EntryId::ROOT, user),
+    }
+}
+
+fn is_manager(tree: &TreeDraft<'_, '_>, user: UserId) -> Result<bool> {
+    let member = query::member(tree.bucket.draft.view(), tree.space, EntryId::ROOT, user)?;
+    Ok(member.is_some_and(|member| member.role == MemberRole::Manager))
+}
+
 /// A change that its author, a member of the folder, may make.
 pub(crate) struct AuthorizedTreeChange {
     /// The change, with paths from the root.

@@ -396,3 +396,20 @@ fn a_team_member_has_the_role_of_the_team_and_cannot_end_its_share() {
     let end = through_team(TreeChange::RemoveMember { folder, user: team });
     assert_eq!(bed.group.commit(end), Outcome::Refused(Refusal::RoleForbids));
 }
+
+#[test]
+fn of_two_managers_who_count_on_each_other_one_stays() {
+    let mut bed = Bed::new();
+    bed.group.level = Level::NEWEST;
+    let other = UserId(8);
+    for user in [MEMBER, other] {
+        bed.change(TreeChange::SetMember { folder: EntryId::ROOT, user, role: MemberRole::Manager });
+    }
+    assert_eq!(bed.change(TreeChange::StepDown { user: MEMBER, role: None, successor: Some(other) }), Outcome::Done);
+    for successor in [Some(MEMBER), Some(other), None] {
+        for role in [None, Some(MemberRole::Editor)] {
+            let outcome = bed.change(TreeChange::StepDown { user: other, role, successor });
+            assert_eq!(refusal(&outcome), Some(&Refusal::LastManager));
+        }
+    }
+}
