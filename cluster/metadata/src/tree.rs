@@ -6,6 +6,7 @@ pub mod command;
 pub mod comments;
 pub mod dav;
 pub mod helper_files;
+pub mod moves;
 pub mod query;
 pub mod transfer;
 pub mod twins;
@@ -16,6 +17,7 @@ use crate::field::{Field, Record};
 use crate::id::{EntryId, LinkId, UploadId, UserId};
 use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
 use crate::tree::command::AutoRename;
+use crate::tree::moves::OutgoingMove;
 use crate::tree::transfer::{Departure, TransferRun};
 
 #[derive(Clone, Debug, PartialEq, Record)]
@@ -34,6 +36,8 @@ pub struct TreeRecord {
     pub trash: Totals,
     #[since(level = 3)]
     pub departure: Option<Departure>,
+    #[since(level = 4)]
+    pub moves: Vec<OutgoingMove>,
 }
 
 /// Totals of the contents of a folder, or of the trash.
@@ -456,6 +460,11 @@ impl EntryRecord {
             EntryKind::Folder(folder) => Some(folder),
             EntryKind::File(_) => None,
         }
+    }
+
+    /// Returns the seq of the last change of the entry, or of anything below it.
+    pub fn last_change(&self) -> u64 {
+        self.folder().map_or(self.changed_seq, |folder| folder.subtree_seq)
     }
 
     /// Returns the totals of the entry and everything below it.

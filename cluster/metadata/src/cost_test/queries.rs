@@ -365,6 +365,7 @@ fn measure_trees(bed: &mut Bed) {
         SharedFolder::open(view, space, nested, ANN);
         shared.find(view, &at("001/file"));
         shared.holds_trashed(view, &item);
+        shared.held_trashed(view, &item);
         comments::comments(view, space, file, 0, PAGE);
         comments::comment(view, space, file, 1);
         crate::transfer::transfer(view, 1);

@@ -5,6 +5,7 @@ use super::*;
 use crate::id::LinkId;
 use crate::object::command::NewContent;
 use crate::transfer::{TransferChange, TransferRecord};
+use crate::tree::moves::MoveStep;
 use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep};
 use crate::tree::{RevisionRecord, Totals};
 
@@ -32,4 +33,8 @@ pub(super) fn measure(bed: &mut Bed) {
     bed.flat(step(TransferStep::AddRevision { copy, place, content: NewContent::empty(), revision }));
     bed.flat(step(TransferStep::Arrive { copy, totals: Totals { files: 1, ..Totals::default() }, links: Vec::new() }));
     bed.flat(step(TransferStep::Stay));
+
+    let outgoing = entry(bed, "arrived");
+    bed.flat(TreeChange::MoveAcross { id: 1, step: MoveStep::BeginMove { entry: outgoing } });
+    bed.flat(TreeChange::MoveAcross { id: 1, step: MoveStep::CancelMove });
 }

@@ -146,6 +146,7 @@ pub(super) fn records() -> Vec<Sample> {
         reserved_bytes: 300,
         trash: totals(),
         departure: None,
+        moves: Vec::new(),
     };
     let trash = TrashRecord {
         seq: 300,

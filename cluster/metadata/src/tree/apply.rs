@@ -24,6 +24,7 @@ mod finish;
 mod leftovers;
 mod link;
 pub(crate) mod member;
+mod moves;
 mod path_limits;
 mod purge;
 mod revision;
@@ -57,6 +58,7 @@ pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Deci
 
 pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>) -> Decision<Outcome> {
     let mut tree = TreeDraft::open(draft, owner, change.bucket, change.author)?;
+    moves::forget_abandoned(&mut tree);
     let guard = departure::check_before_change(&tree, change.change)?;
     let outcome = match change.origin {
         PathOrigin::Below(below) => {
@@ -77,6 +79,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
         }
         PathOrigin::Root => decide(&mut tree, change.change)?,
     };
+    moves::mark_if_outgoing(&mut tree, change.change)?;
     departure::check_after_change(&mut tree, guard)?;
     tree.close(change.quota_bytes)?;
     Ok(outcome)
@@ -120,6 +123,7 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
         TreeChange::LinkCopy { copy } => copy::link_copy(tree, *copy),
         TreeChange::DropCopy { copy, limit } => copy::drop_copy(tree, *copy, *limit),
         TreeChange::Transfer { run, step } => transfer::step(tree, *run, step),
+        TreeChange::MoveAcross { id, step } => moves::step(tree, *id, step),
         TreeChange::NoteTwins(note) => twins::note(tree, note),
         TreeChange::LeaveMark { by, mark } => twins::leave_mark(tree, by, *mark),
         TreeChange::DeclareSession { session, bytes } => session::declare(tree, *session, *bytes),

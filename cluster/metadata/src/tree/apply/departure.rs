@@ -118,7 +118,7 @@ pub(super) fn check_after_change(tree: &mut TreeDraft<'_, '_>, guard: Guard) -> 
     }
 }
 
-fn mark(tree: &mut TreeDraft<'_, '_>, entry: EntryId) -> Result<()> {
+pub(super) fn mark(tree: &mut TreeDraft<'_, '_>, entry: EntryId) -> Result<()> {
     let Some(mut file) = query::find(tree.bucket.draft.view(), tree.space, &At::Entry(entry))? else { return Ok(()) };
     let totals = file.record.totals();
     tree.update(&mut file, totals)

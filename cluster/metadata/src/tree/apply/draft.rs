@@ -53,6 +53,7 @@ pub(crate) fn create_tree(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
         reserved_bytes: 0,
         trash: Totals::default(),
         departure: None,
+        moves: Vec::new(),
     };
     let root = EntryRecord {
         id: EntryId::ROOT,

@@ -13,6 +13,7 @@ use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{At, FinishSession, PutFile, SaveFile, TreeChange};
 use crate::tree::comments;
+use crate::tree::moves::MoveStep;
 use crate::tree::query::{self, SharedFolder, shared_folder};
 use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TreePath};
 use crate::view::MetadataView;
@@ -136,10 +137,23 @@ impl SharedScope<'_, '_, '_> {
             }
             TreeChange::Untrash { trashed, to, rename } => {
                 let item = self.tree.trash_item(trashed)?.ok_or(Refusal::NoSuchTrashItem)?;
-                if !self.folder.holds_trashed(self.view(), &item)? {
+                let is_inside = if self.tree.bucket.draft.level >= Level(4) {
+                    self.folder.held_trashed(self.view(), &item)?
+                } else {
+                    self.folder.holds_trashed(self.view(), &item)?
+                };
+                if !is_inside {
                     return Err(Refusal::NoSuchTrashItem.into());
                 }
                 TreeChange::Untrash { trashed, to: to.map(|to| self.path_from_root(&to)).transpose()?, rename }
+            }
+            TreeChange::MoveAcross { step: MoveStep::TrashSource { entry, .. }, .. } => {
+                self.resolve_inside(&At::Entry(entry))?;
+                change
+            }
+            TreeChange::MoveAcross { id, step: MoveStep::PlaceCopy { copy, is_file, totals, to, rename } } => {
+                let to = self.path_from_root(&to)?;
+                TreeChange::MoveAcross { id, step: MoveStep::PlaceCopy { copy, is_file, totals, to, rename } }
             }
             TreeChange::Save(save) => {
                 self.resolve_inside(&At::Entry(save.from))?;

@@ -77,7 +77,7 @@ fn store(tree: &mut TreeDraft<'_, '_>, copy: &CopyRecord) {
     tree.bucket.draft.put(tree.space.copy(copy.folder.id), copy);
 }
 
-fn claim(tree: &TreeDraft<'_, '_>, run: TransferRun, id: EntryId) -> Decision<CopyRecord> {
+pub(super) fn claim(tree: &TreeDraft<'_, '_>, run: TransferRun, id: EntryId) -> Decision<CopyRecord> {
     let copy = tree.copy_in_progress(id)?;
     let last = copy.arrival.filter(|last| last.transfer == run.transfer).ok_or(Refusal::NoSuchCopy)?;
     if last.number > run.number {

@@ -11,10 +11,11 @@ use crate::error::Result;
 use crate::id::{EntryId, OwnerKey, UserId};
 use crate::key::{self, Key, OwnerSpace, OwnerTableKey, TreeSpace};
 use crate::tree::command::At;
+use crate::tree::query::ROUTE_MAX;
 use crate::tree::query::find::{LocatedEntry, find, path_to, route_of};
 use crate::tree::query::list::member;
-use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TrashRecord, TreePath};
-use crate::view::{KeyRange, MetadataView};
+use crate::tree::{EntryName, MemberRecord, MemberRole, PlaceRecord, SharedRecord, TrashRecord, TreePath};
+use crate::view::{KeyRange, MetadataView, record};
 
 #[derive(Clone, Debug)]
 pub struct SharedFolder {
@@ -83,6 +84,26 @@ impl SharedFolder {
     /// Returns whether the item was deleted from the folder, or from one below it.
     pub fn holds_trashed(&self, view: &dyn MetadataView, item: &TrashRecord) -> Result<bool> {
         Ok(route_of(view, self.space, item.parent)?.is_some_and(|route| route.contains(self.folder)))
+    }
+
+    /// Like `holds_trashed`, but also if the folder that the item was deleted from has gone to the trash since.
+    pub fn held_trashed(&self, view: &dyn MetadataView, item: &TrashRecord) -> Result<bool> {
+        let mut folder = item.parent;
+        for _ in 0..ROUTE_MAX {
+            if folder == self.folder {
+                return Ok(true);
+            }
+            let parent = match record::<PlaceRecord>(view, &self.space.place(folder))? {
+                Some(PlaceRecord::Live { parent, .. }) => Some(parent),
+                Some(PlaceRecord::Trashed { seq }) => {
+                    record::<TrashRecord>(view, &self.space.trash(seq))?.map(|above| above.parent)
+                }
+                None => None,
+            };
+            let Some(parent) = parent else { break };
+            folder = parent;
+        }
+        Ok(false)
     }
 
     /// Turns a path from the root into one for members, which does not reveal where the folder is.

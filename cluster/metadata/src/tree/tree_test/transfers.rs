@@ -1,9 +1,10 @@
 //! Tests of the steps of a transfer. One tree is both the source and the target, which the steps do not notice.
 
 use super::*;
-use crate::tree::command::PathOrigin;
+use crate::tree::command::{Brake, PathOrigin};
 use crate::tree::comments::CommentChange;
 use crate::tree::dav::{DavProperty, DavRecord};
+use crate::tree::moves::MoveStep;
 use crate::tree::transfer::attachment::{Attachment, attachments};
 use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep};
 use crate::tree::{LinkRecord, MemberRole, Totals};
@@ -164,5 +165,75 @@ fn a_copy_arrives_whole_with_its_history_and_only_from_the_latest_attempt() {
     assert_eq!(bed.find("new/sub/a").unwrap().record.file().unwrap().head.modified_ms, original.modified_ms);
     // The check would detect a new head revision whose number is not the greatest.
     bed.put("new/sub/a", WriteMode::Overwrite, false, 1);
+    bed.check();
+}
+
+fn move_step(bed: &mut Bed, step: MoveStep) -> Outcome {
+    bed.change(TreeChange::MoveAcross { id: 7, step })
+}
+
+#[test]
+fn the_source_of_a_move_stays_if_anything_in_it_has_changed() {
+    let mut bed = bed();
+    bed.group.level = Level(4);
+    let file = bed.entry("top/given/a");
+    let rev = query::revisions(&bed.group.records, space(), file, None, 1).unwrap()[0].rev;
+    let entry = bed.entry("top/given");
+    let trash_source = |bed: &Bed| MoveStep::TrashSource {
+        entry,
+        seq: bed.find("top/given").unwrap().record.last_change(),
+        brake: Brake { entries: 1_000, percent: 50 },
+    };
+    let too_early = trash_source(&bed);
+    assert_eq!(refusal(&move_step(&mut bed, too_early)), Some(&Refusal::StaleTransfer));
+    assert_eq!(move_step(&mut bed, MoveStep::BeginMove { entry }), Outcome::Done);
+    for change in [
+        comment(file, 1),
+        TreeChange::MarkRevision { entry: file, rev, keep: Some(true), label: None },
+        TreeChange::SetDav { entry, next: DavRecord { step: 1, ..DavRecord::default() } },
+        TreeChange::CreateFolder { path: path("top/given/b"), rename: None },
+    ] {
+        let outdated = trash_source(&bed);
+        assert_eq!(refusal(&bed.change(change.clone())), None);
+        assert!(matches!(refusal(&move_step(&mut bed, outdated)), Some(Refusal::StaleRevision { .. })), "{change:?}");
+    }
+    let current = trash_source(&bed);
+    bed.put("top/beside", WriteMode::Add, false, 1);
+    assert_eq!(refusal(&move_step(&mut bed, current)), None);
+    assert_eq!(bed.live().into_keys().collect::<Vec<_>>(), ["top", "top/beside"]);
+    assert_eq!(refusal(&move_step(&mut bed, MoveStep::RenewMove)), Some(&Refusal::StaleTransfer));
+    bed.check();
+}
+
+#[test]
+fn a_single_file_arrives_with_its_history_and_only_from_an_editor() {
+    let mut bed = bed();
+    bed.group.level = Level(4);
+    let revision = bed.find("top/given/a").unwrap().record.file().unwrap().head.clone();
+    let begun = step(&mut bed, 0, TransferStep::BeginArrival { to: path("b"), rename: None });
+    let Outcome::CopyBegun { copy } = begun else { panic!("{begun:?}") };
+    for _ in 0..3 {
+        let content = bed.content(revision.bytes);
+        let revision = revision.clone();
+        step(&mut bed, 0, TransferStep::AddRevision { copy, place: place(copy, "hidden"), content, revision });
+    }
+    let folder = bed.entry("top/given");
+    let user = UserId(2);
+    let mut place_as = |role, name| {
+        bed.change(TreeChange::SetMember { folder, user, role });
+        let step = MoveStep::PlaceCopy { copy, is_file: true, totals: None, to: path(name), rename: None };
+        bed.group.commit(OwnerChange::Tree {
+            origin: PathOrigin::Shared { team: None, folder },
+            bucket: TREE,
+            author: Author { user, device: String::new() },
+            quota_bytes: None,
+            change: TreeChange::MoveAcross { id: 7, step },
+        })
+    };
+    assert_eq!(refusal(&place_as(MemberRole::Viewer, "b")), Some(&Refusal::RoleForbids));
+    assert!(matches!(refusal(&place_as(MemberRole::Editor, "a")), Some(Refusal::EntryExists { .. })));
+    assert_eq!(refusal(&place_as(MemberRole::Editor, "b")), None);
+    assert_eq!(bed.find("top/given/b").unwrap().record.file().unwrap().revisions, 2);
+    bed.put("top/given/b", WriteMode::Overwrite, false, 1);
     bed.check();
 }
