@@ -79,6 +79,19 @@ impl FromRequestParts<DriveApi> for OwnOrSharedDrive {
     }
 }
 
+/// The caller as in `OwnOrSharedDrive`, and in their own drive, from which they can enter a second shared folder.
+pub struct DriveAndOwn(pub Actor, pub Actor);
+
+impl FromRequestParts<DriveApi> for DriveAndOwn {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> std::result::Result<Self, Response> {
+        let caller = auth::authenticate(api.accounts(), parts).await.map_err(AuthError::into_response)?;
+        let own = Actor::new(caller.principal.clone(), caller.device.clone());
+        Ok(Self(enter(api, caller, &parts.uri).await.map_err(DriveError::into_response)?, own))
+    }
+}
+
 /// Returns the caller in the drive that the query names.
 pub async fn enter(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
     Ok(match query(uri)? {

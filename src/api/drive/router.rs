@@ -216,6 +216,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(transfers::accept),
         routes!(transfers::decline),
         routes!(transfers::cancel),
+        routes!(transfers::follow),
         routes!(links::create),
         routes!(links::list),
         routes!(links::update),

@@ -2,6 +2,7 @@
 //! tokens, and refreshes an expired access token.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
@@ -25,6 +26,8 @@ pub use onggi_cli_support::https::Refused;
 
 /// Limit for receiving the headers of a response. The transfer of the body has no time limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The same limit for a move or copy to another drive, which the server answers when it has stored all the bytes again.
+const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 60 * 60);
 
 const JSON_BYTES_MAX: usize = 64 << 20;
 
@@ -45,11 +48,13 @@ pub struct DriveClient {
     user: String,
     /// The shared folder that paths are relative to. `None` is the user's own drive.
     root: Option<String>,
-    sign_in: Mutex<SignIn>,
+    root_name: String,
+    answer_timeout: Duration,
+    sign_in: Arc<Mutex<SignIn>>,
     /// Held while one request refreshes the tokens. The others wait for the result.
-    refreshing: tokio::sync::Mutex<()>,
+    refreshing: Arc<tokio::sync::Mutex<()>>,
     file: PathBuf,
-    sent_bytes: AtomicU64,
+    sent_bytes: Arc<AtomicU64>,
     http: HttpsClient,
 }
 
@@ -111,17 +116,45 @@ impl DriveClient {
             endpoint: sign_in.endpoint.clone(),
             user: sign_in.user.clone(),
             root: None,
-            sign_in: Mutex::new(sign_in),
-            refreshing: tokio::sync::Mutex::default(),
+            root_name: String::new(),
+            answer_timeout: ANSWER_TIMEOUT,
+            sign_in: Arc::new(Mutex::new(sign_in)),
+            refreshing: Arc::default(),
             file: Self::file(home),
-            sent_bytes: AtomicU64::new(0),
+            sent_bytes: Arc::default(),
             http,
         })
     }
 
-    /// Makes all further requests relative to a shared folder.
-    pub fn set_root(&mut self, root: String) {
-        self.root = Some(root);
+    /// Returns a client for a shared folder, or for the user's own drive. `name` is what the user calls that folder.
+    pub fn in_root(&self, root: Option<String>, name: Option<&str>) -> Self {
+        Self {
+            endpoint: self.endpoint.clone(),
+            user: self.user.clone(),
+            root,
+            root_name: name.unwrap_or_default().to_owned(),
+            answer_timeout: ANSWER_TIMEOUT,
+            sign_in: self.sign_in.clone(),
+            refreshing: self.refreshing.clone(),
+            file: self.file.clone(),
+            sent_bytes: self.sent_bytes.clone(),
+            http: self.http.clone(),
+        }
+    }
+
+    /// Returns a client that waits as long as a move or copy to another drive may take.
+    pub fn waiting_for_copies(&self) -> Self {
+        Self { answer_timeout: COPY_TIMEOUT, ..self.in_root(self.root.clone(), Some(&self.root_name)) }
+    }
+
+    /// Returns the name of the shared folder for messages. It is empty for the user's own drive.
+    pub fn root_name(&self) -> &str {
+        &self.root_name
+    }
+
+    /// Returns the directory of the sign-in.
+    pub fn home(&self) -> &Path {
+        self.file.parent().unwrap_or(&self.file)
     }
 
     pub fn root(&self) -> Option<&str> {
@@ -229,9 +262,9 @@ impl DriveClient {
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.http.request(request)).await;
+        let answer = tokio::time::timeout(self.answer_timeout, self.http.request(request)).await;
         let answer = answer.map_err(|_| {
-            anyhow!(say!("no response within {} s", "{}초 안에 응답이 없습니다", ANSWER_TIMEOUT.as_secs()))
+            anyhow!(say!("no response within {} s", "{}초 안에 응답이 없습니다", self.answer_timeout.as_secs()))
         });
         let answer = answer.and_then(|answer| answer.map_err(|error| anyhow!(error_chain_text(&error))));
         answer.map_err(|error| error.context(TransferError::Unreachable(self.endpoint.clone())))

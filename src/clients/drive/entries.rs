@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::Args;
 use onggi_cli_support::language::pick;
 use onggi_cli_support::output;
 use onggi_cli_support::progress::{self, Line};
@@ -12,6 +13,7 @@ use onggi_formats::drive_name;
 use serde_json::{Value, json};
 
 use super::client::{DriveClient, Entry, Page, Revision, Revisions};
+use super::sharing;
 use super::upload::existing;
 
 /// The maximum number of entries that the server returns in one page.
@@ -103,15 +105,60 @@ async fn destination(client: &DriveClient, from: &str, to: &str) -> Result<Strin
     Ok(to.to_owned())
 }
 
-pub async fn relocate(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
-    let to = destination(client, from, to).await?;
-    let entry: Value = client.call("/files/move", &json!({ "from": from, "to": to })).await?;
+#[derive(Debug, Args)]
+pub struct RelocateArguments {
+    from: String,
+    to: String,
+    /// Team space or shared folder that the new path is in, named as `shared` lists it
+    #[arg(long, value_name = "OWNER/FOLDER")]
+    into: Option<String>,
+    /// The new path is in your own drive, and not in the folder that --in names
+    #[arg(long, conflicts_with = "into")]
+    into_own: bool,
+}
+
+impl RelocateArguments {
+    fn is_across(&self) -> bool {
+        self.into.is_some() || self.into_own
+    }
+
+    /// Moves or copies the entry to another drive or shared folder.
+    async fn run_across(&self, client: &DriveClient, own: &DriveClient, operation: &str) -> Result<Value> {
+        let target = sharing::enter(own, self.into.as_deref()).await?;
+        let own_name = self.from.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+        let to = match self.to.strip_suffix('/') {
+            Some(folder) if matches!(existing(&target, folder).await?, Some(Entry::Folder(_))) => {
+                format!("{folder}/{own_name}")
+            }
+            _ => self.to.clone(),
+        };
+        let argument = json!({ "from": self.from, "to_path": to, "to_root": root_argument(&target) });
+        client.waiting_for_copies().call(operation, &argument).await
+    }
+}
+
+/// Returns the `to_root` for the drive or shared folder that a client is in.
+pub fn root_argument(client: &DriveClient) -> &str {
+    client.root().unwrap_or("own")
+}
+
+pub async fn relocate(client: &DriveClient, own: &DriveClient, arguments: RelocateArguments, json: bool) -> Result<()> {
+    let entry: Value = if arguments.is_across() {
+        arguments.run_across(client, own, "/files/move").await?
+    } else {
+        let to = destination(client, &arguments.from, &arguments.to).await?;
+        client.call("/files/move", &json!({ "from": arguments.from, "to": to })).await?
+    };
     print_entry(&entry, pick("moved to", "이동했습니다:"), json)
 }
 
-pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
-    let to = destination(client, from, to).await?;
-    let argument = json!({ "from": from, "to": to });
+pub async fn copy(client: &DriveClient, own: &DriveClient, arguments: RelocateArguments, json: bool) -> Result<()> {
+    let copied_to = pick("copied to", "복사했습니다:");
+    if arguments.is_across() {
+        return print_entry(&arguments.run_across(client, own, "/files/copy").await?, copied_to, json);
+    }
+    let to = destination(client, &arguments.from, &arguments.to).await?;
+    let argument = json!({ "from": arguments.from, "to": to });
     let mut line = Line::default();
     let entry = tokio::select! {
         entry = client.call::<Value>("/files/copy", &argument) => entry?,
@@ -119,7 +166,7 @@ pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Res
     };
     // The last figure is outdated, so the line is erased.
     drop(line);
-    print_entry(&entry, pick("copied to", "복사했습니다:"), json)
+    print_entry(&entry, copied_to, json)
 }
 
 async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infallible {

@@ -88,9 +88,9 @@ enum SignedIn {
     /// Create a folder
     Mkdir { path: String },
     /// Move or rename a file or folder
-    Mv { from: String, to: String },
+    Mv(entries::RelocateArguments),
     /// Copy a file or folder
-    Cp { from: String, to: String },
+    Cp(entries::RelocateArguments),
     /// Give a folder to another user, with its history, links and members
     Give {
         path: String,
@@ -170,14 +170,10 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         Verb::UseLink(arguments) => return mail_link::use_link(&home, arguments, json).await,
         Verb::SignedIn(verb) => verb,
     };
-    let mut client = DriveClient::signed_in(&home)?;
-    if let Some(folder) = shared_folder {
-        let root = match &verb {
-            SignedIn::Sync(arguments) if !arguments.once => sync::wait_for_root(&client, &folder).await?,
-            _ => sharing::resolve_root(&client, &folder).await?,
-        };
-        client.set_root(root);
-    }
+    let own = DriveClient::signed_in(&home)?;
+    // A sync finds its folder itself, because the folder may be given to another owner.
+    let is_sync = matches!(verb, SignedIn::Sync(_));
+    let client = sharing::enter(&own, if is_sync { None } else { shared_folder.as_deref() }).await?;
     match verb {
         SignedIn::Logout => account::logout(&client, json).await,
         SignedIn::Account => account::show(&client, json).await,
@@ -187,8 +183,8 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Put(put) => upload::put(&client, &home, put, json).await,
         SignedIn::Get(get) => download::get(&client, get, json).await,
         SignedIn::Mkdir { path } => entries::create_folder(&client, &path, json).await,
-        SignedIn::Mv { from, to } => entries::relocate(&client, &from, &to, json).await,
-        SignedIn::Cp { from, to } => entries::copy(&client, &from, &to, json).await,
+        SignedIn::Mv(arguments) => entries::relocate(&client, &own, arguments, json).await,
+        SignedIn::Cp(arguments) => entries::copy(&client, &own, arguments, json).await,
         SignedIn::Give { path, to } => transfers::give(&client, &path, &to, json).await,
         SignedIn::Transfers => transfers::list(&client, json).await,
         SignedIn::Accept { transfer } => transfers::answer(&client, "accept", &transfer, json).await,
@@ -213,7 +209,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Comment(arguments) => comments::write(&client, arguments, json).await,
         SignedIn::Comments { path } => comments::list(&client, &path, json).await,
         SignedIn::Uncomment { path, number } => comments::delete(&client, &path, &number, json).await,
-        SignedIn::Sync(arguments) => sync::sync(client, arguments, json).await,
+        SignedIn::Sync(arguments) => sync::sync(own, shared_folder, arguments, json).await,
         SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,
     }
 }

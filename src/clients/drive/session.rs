@@ -217,7 +217,11 @@ impl<'a> UploadSession<'a> {
         let argument = json!({ "id": base.id, "rev": base.rev, "first": first, "bytes": bytes, "at": offset });
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         let body = Bytes::from(serde_json::to_vec(&argument)?);
-        parse_progress(self.client.send(Method::POST, &format!("{}/copy", self.url), headers, body).await?).await
+        let url = match self.url.split_once('?') {
+            Some((session, root)) => format!("{session}/copy?{root}"),
+            None => format!("{}/copy", self.url),
+        };
+        parse_progress(self.client.send(Method::POST, &url, headers, body).await?).await
     }
 }
 

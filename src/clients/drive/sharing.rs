@@ -264,8 +264,17 @@ pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
     Ok(())
 }
 
+/// Returns a client for the shared folder or file of this name, or for the user's own drive. `own` must be in that drive.
+pub async fn enter(own: &DriveClient, folder: Option<&str>) -> Result<DriveClient> {
+    let root = match folder {
+        Some(folder) => Some(resolve_root(own, folder).await?),
+        None => None,
+    };
+    Ok(own.in_root(root, folder))
+}
+
 /// Returns the root ID of a shared folder or file. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
-pub async fn resolve_root(client: &DriveClient, folder: &str) -> Result<String> {
+async fn resolve_root(client: &DriveClient, folder: &str) -> Result<String> {
     let folders = shared_with_me(client).await?;
     let is_named = |shared: &&SharedFolder| shared.root == folder || shared.label() == folder;
     let (owner, name) = folder.split_once('/').unwrap_or_default();

@@ -8,6 +8,8 @@ mod disk;
 mod engine;
 mod excluded;
 mod execute;
+mod handover;
+mod neighbours;
 mod plan;
 mod remote;
 mod saving;
@@ -25,6 +27,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use engine::{Counts, Engine, Outcome};
+use handover::{Address, Place};
 use onggi_cli_support::language::pick;
 use onggi_cli_support::output::{self, Incomplete};
 use onggi_formats::text::counted;
@@ -60,7 +63,7 @@ pub struct SyncArguments {
     path: String,
     /// Exit when both folders are in sync, instead of watching for changes
     #[arg(long)]
-    pub once: bool,
+    once: bool,
     /// Name of this machine in the names of conflicted copies [default: the host name]
     #[arg(long)]
     device: Option<String>,
@@ -76,16 +79,17 @@ pub struct SyncArguments {
     with_temporary: bool,
 }
 
-pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> Result<()> {
+/// Runs the sync. `client` is in the user's own drive, and `share` names the shared folder to work in.
+pub async fn sync(client: DriveClient, share: Option<String>, arguments: SyncArguments, json: bool) -> Result<()> {
     let SyncArguments { dir, path, once, device, exclude, only, with_temporary } = arguments;
     std::fs::create_dir_all(&dir).with_context(|| say!("create {}", "{} 폴더를 만들 수 없습니다", dir.display()))?;
     let dir = dir.canonicalize().with_context(|| dir.display().to_string())?;
     let device = device.or_else(machine_name).unwrap_or_default();
     let excluded = Excluded::new(&exclude, with_temporary).context("--exclude")?.only(&only).context("--only")?;
     let sync = Sync {
-        client: Arc::new(client),
+        client,
         dir,
-        path,
+        address: Address { share, path },
         device,
         excluded,
         reported_problems: BTreeSet::new(),
@@ -95,28 +99,15 @@ pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> 
     if once { sync.run_once().await } else { sync.run_continuously().await }
 }
 
-/// Looks up the root ID of a shared folder. Retries while there is no connection, as the sync itself does.
-pub async fn wait_for_root(client: &DriveClient, folder: &str) -> Result<String> {
-    let mut delay = RETRY_MIN;
-    loop {
-        match super::sharing::resolve_root(client, folder).await {
-            Err(error) if is_retryable(&error) && delay == RETRY_MIN => eprintln!("{}", retrying(&error)),
-            Err(error) if is_retryable(&error) => {}
-            found => return found,
-        }
-        tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(FAULT_RETRY_MAX);
-    }
-}
-
 fn retrying(error: &anyhow::Error) -> String {
     say!("{error:#}; retrying", "{error:#}. 다시 시도합니다")
 }
 
 struct Sync {
-    client: Arc<DriveClient>,
+    /// A client for the user's own drive. The engine has its own.
+    client: DriveClient,
     dir: PathBuf,
-    path: String,
+    address: Address,
     device: String,
     excluded: Excluded,
     /// Problems that were already reported, so that they are not repeated in each pass.
@@ -128,7 +119,8 @@ struct Sync {
 
 impl Sync {
     async fn open(&self) -> Result<Engine> {
-        Engine::open(self.client.clone(), &self.dir, &self.path, &self.device, self.excluded.clone()).await
+        let Place { client, path } = handover::find_place(&self.client, &self.dir, &self.address).await?;
+        Engine::open(Arc::new(client), &self.dir, &path, &self.device, self.excluded.clone()).await
     }
 
     async fn run_once(mut self) -> Result<()> {
@@ -181,7 +173,12 @@ impl Sync {
         loop {
             let error = match self.open().await {
                 Ok(engine) => {
+                    let pair = engine.pair();
                     let Err(error) = self.sync_on_changes(engine, &mut watch).await;
+                    if handover::was_given_away(&self.client, &pair).await {
+                        tokio::time::sleep(RETRY_MIN).await;
+                        continue;
+                    }
                     error
                 }
                 Err(error) => error,
@@ -222,7 +219,7 @@ impl Sync {
             let is_done = outcome.is_settled && outcome.problems.is_empty();
             delay = if is_done { RETRY_MIN } else { (delay * 2).min(RETRY_MAX) };
             let wait_max = (!is_done).then_some(delay);
-            if watch.wait_for_change(&self.client, engine.cursor(), started.elapsed(), wait_max).await
+            if watch.wait_for_change(engine.client(), engine.cursor(), started.elapsed(), wait_max).await
                 && outcome.problems.is_empty()
             {
                 // Otherwise a file that was written to for a while would wait a minute after its last change.

@@ -86,6 +86,11 @@ impl Actor {
         self.member.as_ref().is_none_or(|member| member.folder == EntryId::ROOT)
     }
 
+    /// Returns whether another actor is in the same drive, or the same share.
+    pub fn is_in_same_place(&self, other: &Self) -> bool {
+        (self.principal.user, &self.member) == (other.principal.user, &other.member)
+    }
+
     fn acting_member(&self) -> Option<&Member> {
         self.member.as_ref().or(self.acting_as_owner.as_deref())
     }
@@ -166,6 +171,10 @@ impl TreeScope {
         self.shared.as_ref().is_none_or(SharedFolder::is_editor)
     }
 
+    pub fn is_single_file(&self) -> bool {
+        self.shared.as_ref().is_some_and(SharedFolder::is_file)
+    }
+
     pub fn find(&self, view: &dyn MetadataView, at: &At) -> ClusterResult<Option<Entry>> {
         let Some(shared) = &self.shared else {
             return Ok(tree::query::find(view, self.tree, at)?.map(Entry::from));
@@ -181,7 +190,7 @@ impl TreeScope {
 
     pub fn trash_item(&self, view: &dyn MetadataView, trashed: u64) -> ClusterResult<Option<TrashRecord>> {
         let Some(item) = tree::query::trash_item(view, self.tree, trashed)? else { return Ok(None) };
-        let is_in_scope = self.shared.as_ref().map_or(Ok(true), |shared| shared.holds_trashed(view, &item))?;
+        let is_in_scope = self.shared.as_ref().map_or(Ok(true), |shared| shared.held_trashed(view, &item))?;
         Ok(is_in_scope.then_some(item))
     }
 

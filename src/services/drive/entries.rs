@@ -5,11 +5,11 @@ use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
 use onggi_cluster::metadata::tree::query::{EntryLocation, LocatedEntry, Route, Walk, WalkPage};
-use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
+use onggi_cluster::metadata::tree::{self, EntryRecord, MemberRole, Totals, TrashRecord, TreePath};
 
 use crate::drive::DriveService;
 use crate::drive::actor::{Actor, RenameReason};
-use crate::drive::name::path_text;
+use crate::drive::name::{path_text, tree_path};
 use crate::drive::rewind::BRAKE;
 use crate::error::{Error, Result};
 
@@ -116,16 +116,41 @@ impl DriveService {
         })
     }
 
-    /// Restores an item of the trash to its old path, or to `to`.
+    /// Restores an item of the trash to `to`, or to its former folder. If that folder is gone, the folders of the item's
+    /// old path are created again.
     pub async fn untrash(&self, actor: &Actor, trashed: u64, to: Option<TreePath>) -> Result<Entry> {
-        let item = self
-            .read_within(actor, move |view, scope| scope.trash_item(view, trashed))
-            .await?
-            .ok_or(Error::Refused(Refusal::NoSuchTrashItem))?;
+        // The whole trash of a space is its editors', even what was deleted from a folder that no longer exists.
+        let actor = &self.as_owner_of_space(actor, MemberRole::Editor).await?;
+        let item = self.trash_item(actor, trashed).await?;
+        match self.restore_item(actor, &item, to).await {
+            Err(Error::Refused(Refusal::ParentGone)) => {}
+            restored => return restored,
+        }
+        if let Ok(old_path) = tree_path(&item.path) {
+            match self.restore_item(actor, &item, Some(old_path)).await {
+                // A file has taken the name of one of the folders.
+                Err(Error::Refused(Refusal::NotAFolder)) => {}
+                restored => return restored,
+            }
+        }
+        self.restore_item(actor, &item, Some(vec![item.name.clone()])).await
+    }
+
+    /// Returns an item of the trash, with its path as the actor sees it.
+    pub(super) async fn trash_item(&self, actor: &Actor, trashed: u64) -> Result<TrashRecord> {
+        let found = self.read_within(actor, move |view, scope| {
+            let item = scope.trash_item(view, trashed)?;
+            Ok(item.map(|item| TrashRecord { path: scope.visible_path(item.path), ..item }))
+        });
+        found.await?.ok_or(Error::Refused(Refusal::NoSuchTrashItem))
+    }
+
+    /// Restores an item to `to`, or to its former folder if that is still there.
+    pub(super) async fn restore_item(&self, actor: &Actor, item: &TrashRecord, to: Option<TreePath>) -> Result<Entry> {
         let named = to.clone().unwrap_or_else(|| vec![item.name.clone()]);
         // If the name was taken in the meantime, the restored entry gets another one.
         let rename = actor.auto_rename(&named, RenameReason::Numbered, item.entry.is_folder());
-        self.change_entry(actor, TreeChange::Untrash { trashed, to, rename }).await.map(Entry::from)
+        self.change_entry(actor, TreeChange::Untrash { trashed: item.seq, to, rename }).await.map(Entry::from)
     }
 
     /// Deletes an item of the trash permanently, step by step. If it is interrupted, the next purge continues.

@@ -176,7 +176,7 @@ impl DriveService {
                     return Ok(UndoProgress { entries, has_more: true });
                 }
                 let totals = item.entry.totals();
-                match self.untrash(actor, item.seq, None).await {
+                match self.restore_item(actor, &item, None).await {
                     Ok(_) => entries += totals.files + totals.folders,
                     // It was restored or purged in the meantime, or its folder is gone, so it stays in the trash.
                     Err(Error::Refused(Refusal::NoSuchTrashItem | Refusal::ParentGone)) => {}

@@ -60,6 +60,11 @@ impl DriveService {
         Ok(Actor { principal, device, member: None, acting_as_owner: Some(Box::new(member)), admin })
     }
 
+    /// Like `as_owner` for a member of a whole space. Any other actor is returned unchanged.
+    pub async fn as_owner_of_space(&self, actor: &Actor, min_role: MemberRole) -> Result<Actor> {
+        if actor.has_whole_tree() { self.as_owner(actor.clone(), min_role).await } else { Ok(actor.clone()) }
+    }
+
     pub(super) async fn check_role(&self, owner: &Principal, user: UserId, min_role: MemberRole) -> Result<()> {
         match Box::pin(role_in(&self.metadata, (owner.user, bucket_names(owner)), user)).await? {
             Some(role) if role_rank(role) >= role_rank(min_role) => Ok(()),

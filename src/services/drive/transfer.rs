@@ -3,9 +3,10 @@
 //!
 //! Invariant: nothing is stored in a drive before its owner has accepted, unless `needs_no_offer` allows it.
 
+mod follow;
 mod job;
-mod mirror;
-mod side;
+pub(super) mod mirror;
+pub(super) mod side;
 
 use std::collections::BTreeMap;
 
@@ -34,6 +35,8 @@ const GROWTH_BYTES: u64 = 100 << 20;
 const CANCEL_ATTEMPTS_MAX: u32 = 5;
 /// How long an offer stays open, and how long a transfer that has ended is listed.
 const RETENTION_MS: u64 = 14 * 24 * 60 * 60 * 1000;
+/// How long the record of a completed transfer tells sync clients where the folder went. Cursors last as long.
+const DONE_RETENTION_MS: u64 = 180 * 24 * 60 * 60 * 1000;
 
 /// The service that transfers folders between owners. It is cheap to clone.
 #[derive(Clone)]
@@ -140,7 +143,8 @@ impl TransferService {
     /// Returns the transfers from, to and by a user, oldest first.
     pub async fn list(&self, caller: &Principal) -> Result<Vec<Transfer>> {
         let mut jobs = self.drive.metadata.read_system(transfer::transfers).await?;
-        jobs.retain(|job| is_party(caller.user, job));
+        let oldest_ms = self.drive.metadata.earliest_ms().saturating_sub(RETENTION_MS);
+        jobs.retain(|job| is_party(caller.user, job) && (job.state.is_running() || job.changed_ms > oldest_ms));
         let mut transfers = Vec::with_capacity(jobs.len());
         for job in jobs {
             transfers.push(self.describe(job).await?);

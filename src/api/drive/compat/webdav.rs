@@ -169,7 +169,10 @@ fn forbidden(message: &str) -> DriveError {
 }
 
 fn not_in_a_share() -> DriveError {
-    forbidden("this folder only lists what others share with you: nothing can be added, moved or deleted here")
+    forbidden(
+        "`Shared with me` only lists what others share with you: nothing can be added, moved or deleted here, or in a \
+         share that has ended",
+    )
 }
 
 fn overloaded() -> DriveError {
@@ -306,7 +309,7 @@ impl<'a> DavRequest<'a> {
 
     /// Returns whether another actor is in the same drive, or the same share.
     fn is_same_scope(&self, other: &Actor) -> bool {
-        (self.actor.principal.user, &self.actor.member) == (other.principal.user, &other.member)
+        self.actor.is_in_same_place(other)
     }
 
     fn is_in_mount(&self, kind: MountKind) -> bool {

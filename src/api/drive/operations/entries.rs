@@ -10,10 +10,12 @@ use utoipa::ToSchema;
 use crate::entry_json::{Done, EntryJson, TrashJson};
 use crate::error::{DriveError, Result};
 use crate::request::{
-    self, Document, EntryReference, ManagedDrive, OwnDriveOrSpace, OwnOrSharedDrive, Root, SpaceRoot,
+    self, Document, DriveAndOwn, EntryReference, ManagedDrive, OwnDriveOrSpace, OwnOrSharedDrive, Root, SpaceRoot,
 };
 use crate::router::DriveApi;
 use crate::text_form;
+use onggi_services::drive::actor::Actor;
+use onggi_services::drive::copy::Relocation;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::name;
 
@@ -58,24 +60,69 @@ pub async fn create_folder(
 pub struct Relocate {
     /// A path or an ID.
     from: String,
+    /// The new path. It may also be sent as `to_path`, which earlier releases refuse instead of ignoring `to_root`.
+    #[serde(alias = "to_path")]
     to: String,
-    /// The revision to copy. Default: the current one.
+    /// The drive or shared folder that `to` is in: a `root` from `/shared/list`, or `own` for your own drive. Default:
+    /// the same as for `from`.
+    to_root: Option<String>,
+    /// With `to_root` and an ID in `from`: take the entry from the trash if it has been deleted.
+    #[serde(default)]
+    include_trash: bool,
+    /// The revision to copy, without `to_root`. Default: the current one.
     rev: Option<String>,
     /// If the name is taken, use another one instead of failing.
     #[serde(default)]
     autorename: bool,
 }
 
+/// The `to_root` for the caller's own drive.
+const OWN_DRIVE: &str = "own";
+
+/// Moves or copies an entry to the drive or shared folder that `to_root` names.
+async fn relocate(
+    api: &DriveApi,
+    (from, own): (Actor, Actor),
+    arguments: Relocate,
+    is_move: bool,
+) -> Result<Json<EntryJson>> {
+    if arguments.rev.is_some() {
+        return Err(DriveError::invalid("`rev` cannot be combined with `to_root`"));
+    }
+    let to = match arguments.to_root.as_deref() {
+        None | Some(OWN_DRIVE) => own,
+        Some(root) => api.shares().enter(&own.principal, &own.device, request::shared_root(root)?).await?,
+    };
+    let relocation = Relocation {
+        from,
+        source: request::at(&arguments.from)?,
+        includes_trash: arguments.include_trash,
+        to: to.clone(),
+        path: name::tree_path(&arguments.to)?,
+        autorename: arguments.autorename,
+        is_move,
+    };
+    let entry = Box::pin(api.drive().relocate(relocation)).await?;
+    Ok(Json(EntryJson::new(&to, &entry)))
+}
+
 /// Move or rename an entry, with everything below it
+///
+/// With `to_root`, the entry goes to another drive or shared folder, with its revisions and comments, and gets a new
+/// ID. The original goes to the trash, and keeps its links and members. The move is completed even if the connection
+/// breaks off. If the source keeps changing, the answer is `stale_revision`, and the source stays.
 #[utoipa::path(
     post, path = "/files/move", tag = "entries", operation_id = "move", params(Root), request_body = Relocate,
     responses((status = 200, description = "The entry, with its new path.", body = EntryJson)),
 )]
 pub async fn move_entry(
     State(api): State<DriveApi>,
-    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    DriveAndOwn(actor, own): DriveAndOwn,
     Document(arguments): Document<Relocate>,
 ) -> Result<Json<EntryJson>> {
+    if arguments.to_root.is_some() {
+        return relocate(&api, (actor, own), arguments, true).await;
+    }
     let from = request::at(&arguments.from)?;
     let to = name::tree_path(&arguments.to)?;
     let entry = api.drive().move_entry(&actor, from, to, arguments.autorename).await?;
@@ -86,15 +133,20 @@ pub async fn move_entry(
 ///
 /// The copy shows a folder as it was at one moment. Copying a hundred thousand files takes some seconds, and is
 /// completed even if the connection breaks off. `/files/list_copies` shows the progress.
+///
+/// With `to_root`, the copy goes to another drive or shared folder, with all revisions that you may read.
 #[utoipa::path(
     post, path = "/files/copy", tag = "entries", operation_id = "copy", params(Root), request_body = Relocate,
     responses((status = 200, description = "The copy.", body = EntryJson)),
 )]
 pub async fn copy_entry(
     State(api): State<DriveApi>,
-    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    DriveAndOwn(actor, own): DriveAndOwn,
     Document(arguments): Document<Relocate>,
 ) -> Result<Json<EntryJson>> {
+    if arguments.to_root.is_some() {
+        return relocate(&api, (actor, own), arguments, false).await;
+    }
     let from = request::at(&arguments.from)?;
     let to = name::tree_path(&arguments.to)?;
     let rev = arguments.rev.as_deref().map(request::revision).transpose()?;
@@ -231,7 +283,7 @@ pub async fn list_trash(
 #[derive(Deserialize, ToSchema)]
 pub struct Undelete {
     trashed: TrashNumber,
-    /// Default: the path from which it was deleted.
+    /// Default: the folder from which it was deleted. If that is gone, the folders of the old path are created again.
     to: Option<String>,
 }
 

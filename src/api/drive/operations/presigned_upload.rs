@@ -11,6 +11,7 @@ use axum::extract::{Path, Query, State};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri};
 use onggi_cluster::id::{UploadId, UserId};
+use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::upload::PartRecord;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::parts_upload::PARTS_MAX;
@@ -21,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::compat::google::google_metadata::FileResource;
 use crate::error::{DriveError, Result};
 use crate::file_metadata::FileMetadata;
-use crate::request::{self, OwnDrive};
+use crate::request::{self, OwnDriveOrSpace, SpaceRoot};
 use crate::router::DriveApi;
 
 const MIB: u64 = 1 << 20;
@@ -49,7 +50,11 @@ pub struct Begin {
 /// The state of an upload, which the client keeps.
 #[derive(Deserialize, Serialize)]
 struct Upload {
+    /// The owner of the drive.
     user: u64,
+    /// The member of a space who began the upload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    member: Option<u64>,
     upload: String,
     key: String,
     size: u64,
@@ -90,12 +95,14 @@ struct MissingJson {
 
 /// `POST /files/upload?uploadType=presigned`
 pub async fn begin(api: &DriveApi, actor: &Actor, head: &Parts, arguments: Begin) -> Result<UploadJson> {
+    let actor = &api.drive().as_owner_of_space(actor, MemberRole::Editor).await?;
     let size = arguments.size.ok_or_else(|| DriveError::invalid("`size` is required: the size of the file"))?;
     let part_size = part_size(size, arguments.part_size)?;
     let target = arguments.metadata.target(None)?;
     let begun = api.drive().begin_parts(actor, &target, size).await?;
     let upload = Upload {
         user: actor.principal.user.0,
+        member: member_of(actor),
         upload: begun.upload.to_string(),
         key: begun.key,
         size,
@@ -116,17 +123,18 @@ pub struct After {
 /// List the stored parts, and get new URLs for the missing ones
 #[utoipa::path(
     get, path = "/files/upload/presigned/{upload}/parts", tag = "uploads", operation_id = "list_parts",
-    params(("upload" = String, Path), After),
+    params(SpaceRoot, ("upload" = String, Path), After),
     responses((status = 200, description = "A page of parts.", body = UploadJson)),
 )]
 pub async fn parts(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDriveOrSpace(actor): OwnDriveOrSpace,
     Path(sealed): Path<String>,
     Query(After { after }): Query<After>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Json<UploadJson>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
     let upload = open(&api, &actor, &sealed)?;
     let (bucket, stored) = api.drive().stored_parts(&actor, upload.key.clone(), upload.id()?).await?;
     Ok(Json(upload_json(
@@ -143,14 +151,15 @@ pub async fn parts(
 /// Create the file from its parts
 #[utoipa::path(
     post, path = "/files/upload/presigned/{upload}/complete", tag = "uploads", operation_id = "complete_parts",
-    params(("upload" = String, Path)),
+    params(SpaceRoot, ("upload" = String, Path)),
     responses((status = 200, description = "The file.", body = FileResource)),
 )]
 pub async fn complete(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDriveOrSpace(actor): OwnDriveOrSpace,
     Path(sealed): Path<String>,
 ) -> Result<Json<FileResource>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
     let upload = open(&api, &actor, &sealed)?;
     let id = upload.id()?;
     let target = upload.metadata.target(None)?;
@@ -161,14 +170,15 @@ pub async fn complete(
 /// Cancel an upload in parts
 #[utoipa::path(
     delete, path = "/files/upload/presigned/{upload}", tag = "uploads", operation_id = "cancel_parts",
-    params(("upload" = String, Path)),
+    params(SpaceRoot, ("upload" = String, Path)),
     responses((status = 204, description = "The upload was cancelled.")),
 )]
 pub async fn cancel(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDriveOrSpace(actor): OwnDriveOrSpace,
     Path(sealed): Path<String>,
 ) -> Result<StatusCode> {
+    let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
     let upload = open(&api, &actor, &sealed)?;
     let id = upload.id()?;
     api.drive().abort_parts(&actor, upload.key, id).await?;
@@ -187,9 +197,14 @@ fn part_size(size: u64, requested: Option<u64>) -> Result<u64> {
     )))
 }
 
+fn member_of(actor: &Actor) -> Option<u64> {
+    actor.acting_as_owner.as_ref().map(|member| member.user.0)
+}
+
 fn open(api: &DriveApi, actor: &Actor, sealed: &str) -> Result<Upload> {
     let opened = api.uploads().open(sealed).and_then(|bytes| serde_json::from_slice::<Upload>(&bytes).ok());
-    let own_upload = opened.filter(|upload| UserId(upload.user) == actor.principal.user);
+    let own_upload =
+        opened.filter(|upload| UserId(upload.user) == actor.principal.user && upload.member == member_of(actor));
     own_upload.ok_or_else(|| DriveError::not_found("there is no such upload"))
 }
 
@@ -228,7 +243,8 @@ fn upload_json(
     let mut numbers: Vec<u16> = (after.saturating_add(1)..=upload.parts()).filter(is_missing).collect();
     let has_more = numbers.len() > PAGE_PARTS;
     numbers.truncate(PAGE_PARTS);
-    let key = api.drive_key(actor.principal.user);
+    // In a space, the URLs work only as long as the member may write there.
+    let key = api.drive_key(actor.user());
     let now = api.accounts().latest_time();
     let missing: Result<Vec<MissingJson>> = numbers
         .into_iter()
@@ -267,6 +283,7 @@ mod tests {
         }
         let of = |size, part_size| Upload {
             user: 1,
+            member: None,
             upload: String::new(),
             key: String::new(),
             size,

@@ -25,7 +25,7 @@ use crate::compat::google::google_metadata::FileResource;
 use crate::entry_json::EntryJson;
 use crate::error::{DriveError, Result};
 use crate::file_metadata::{self, FileMetadata};
-use crate::request::{self, Document, EntryReference, OwnDrive, OwnOrSharedDrive, Root};
+use crate::request::{self, Document, EntryReference, OwnOrSharedDrive, Root};
 use crate::router::DriveApi;
 use crate::text_form::{self, UploadRange, stored_range};
 
@@ -234,7 +234,7 @@ pub struct CopyRange {
 ///
 /// At most 256 MiB in one request. The response is the same as for a piece that was sent.
 #[utoipa::path(
-    post, path = "/files/upload/{session}/copy", tag = "uploads", params(("session" = String, Path)),
+    post, path = "/files/upload/{session}/copy", tag = "uploads", params(Root, ("session" = String, Path)),
     request_body = CopyRange,
     responses(
         (status = 200, description = "The file: the upload is complete.", body = FileResource),
@@ -248,7 +248,7 @@ pub struct CopyRange {
 )]
 pub async fn copy_range(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Path(session): Path<String>,
     Document(arguments): Document<CopyRange>,
 ) -> Result<Response> {

@@ -4,13 +4,19 @@ use axum::Json;
 use axum::extract::State;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{TransferEnd, TransferState};
+use onggi_cluster::metadata::tree::MemberRole;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::transfer::{Transfer, bytes_with_history};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::entry_json::EntryJson;
 use crate::error::{DriveError, Result};
-use crate::request::{Document, EntryReference, ManagedDriveNoAppPassword, OwnDrive, OwnDriveNoAppPassword, SpaceRoot};
+use crate::request::{
+    self, Document, EntryReference, ManagedDriveNoAppPassword, OwnDrive, OwnDriveNoAppPassword, SpaceRoot,
+};
 use crate::router::DriveApi;
 use crate::text_form;
 
@@ -159,6 +165,56 @@ pub async fn cancel(
 ) -> Result<Json<TransferJson>> {
     let transfer = api.services().transfers.cancel(&actor.principal, arguments.id()?).await?;
     Ok(Json(TransferJson::new(&actor, transfer)))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct FollowTransfer {
+    /// The shared folder in which the entry was. Default: your own drive.
+    root: Option<String>,
+    /// The ID that the entry had.
+    from: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct FollowedEntry {
+    /// The shared folder in which the entry is now, or `null` for your own drive.
+    root: Option<String>,
+    entry: EntryJson,
+}
+
+/// Find an entry again after its folder was given away
+///
+/// The answer is 404 unless the entry has left with a transfer, and you have access to it at its new place.
+#[utoipa::path(
+    post, path = "/transfers/follow", tag = "transfers", operation_id = "follow_transfer",
+    request_body = FollowTransfer,
+    responses((status = 200, description = "The entry at its new place.", body = FollowedEntry)),
+)]
+pub async fn follow(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(arguments): Document<FollowTransfer>,
+) -> Result<Json<FollowedEntry>> {
+    let not_found = || DriveError::from(Error::Refused(Refusal::NoSuchEntry));
+    let root = arguments.root.as_deref().map(request::shared_root).transpose()?;
+    let owner = root.map_or(actor.user(), |root| root.owner);
+    let entry = text_form::parse_entry_id(&arguments.from).ok_or_else(not_found)?;
+    let (owner, entry) = api.services().transfers.follow(owner, entry).await?.ok_or_else(not_found)?;
+    let places = if owner == actor.user() {
+        vec![actor]
+    } else {
+        let mut shares = api.shares().shared_with(&actor, Some(owner)).await?;
+        shares.sort_by_key(|shared| shared.member.role == MemberRole::Viewer);
+        shares.into_iter().map(|shared| shared.actor).collect()
+    };
+    for place in places {
+        let found = match api.drive().entry(&place, At::Entry(entry)).await {
+            Err(Error::Refused(Refusal::NoSuchEntry)) => continue,
+            found => found?,
+        };
+        return Ok(Json(FollowedEntry { root: request::root_of(&place), entry: EntryJson::new(&place, &found) }));
+    }
+    Err(not_found())
 }
 
 impl TransferReference {

@@ -16,12 +16,13 @@ use onggi_tasks::spawn_blocking;
 
 use super::disk::{Changed, Disk};
 use super::execute::OperationContext;
+use super::neighbours::{Neighbours, Origins, creates_entry};
 use super::plan::{Action, Operation, groups, plan};
 use super::remote::RemoteTree;
 use super::saving::Round;
 use super::scan::scan;
-use super::state::{Change, Pair, State, StateNotWritten};
-use super::tree::{LocalItem, Trees, below, is_below, parent_of};
+use super::state::{self, Change, Pair, State, StateNotWritten};
+use super::tree::{LocalItem, Trees, ancestors, below, is_below, parent_of};
 use crate::client::{DriveClient, is_retryable};
 use crate::session::FILES_MAX;
 use crate::sharing;
@@ -36,12 +37,17 @@ const IDLE_ROUNDS_MAX: usize = 3;
 /// Maximum number of scans in a round. A scan does not enter a folder with a new ignore file, so nested ignore files
 /// take one scan for each level.
 const LEVELS_MAX: usize = 100;
+/// The key of the folder in which WebDAV shows what others share.
+const SHARES_FOLDER: &str = "shared with me";
 
 pub struct Engine {
     client: Arc<DriveClient>,
     disk: Disk,
     state: State,
     remote: RemoteTree,
+    neighbours: Neighbours,
+    /// The entries of the other synced folders, if the last plan had new entries.
+    origins: Origins,
     trees: Trees,
 }
 
@@ -89,16 +95,21 @@ impl Engine {
     ) -> Result<Self> {
         let remote = RemoteTree::open(&client, path, excluded).await?;
         let disk = Disk::open(dir, device)?;
-        let pair = Pair {
-            endpoint: client.endpoint().to_owned(),
-            user: client.user().to_owned(),
-            folder: remote.id.clone(),
-            root: client.root().map(str::to_owned),
-        };
-        let state = State::open(&disk.hidden("state.redb"), &pair)?;
+        let pair = Pair::new(&client, remote.id.clone());
+        let state = State::open(&disk.hidden(state::FILE), &pair)?;
         let trees = Trees { synced: state.synced()?, ..Trees::default() };
         disk.recover(&trees.synced)?;
-        Ok(Self { client, disk, state, remote, trees })
+        let mut neighbours = Neighbours::open(client.home(), dir, &pair);
+        neighbours.publish(&trees.synced);
+        Ok(Self { client, disk, state, remote, neighbours, origins: Origins::default(), trees })
+    }
+
+    pub fn client(&self) -> &DriveClient {
+        &self.client
+    }
+
+    pub fn pair(&self) -> Pair {
+        Pair::new(&self.client, self.remote.id.clone())
     }
 
     /// Returns the cursor up to which changes of the drive have been read.
@@ -143,7 +154,15 @@ impl Engine {
                 outcome.is_settled = !is_busy;
                 return Ok(outcome);
             }
-            let done = self.execute(operations, &mut outcome).await?;
+            // A move changes what is left to do, so a new plan follows it.
+            let done = match self.move_from_neighbours(&operations, &mut outcome).await? {
+                0 => {
+                    let operations = self.without_waiting_entries(operations);
+                    self.execute(operations, &mut outcome).await?
+                }
+                moved => moved,
+            };
+            self.neighbours.publish(&self.trees.synced);
             idle_rounds = if done == 0 { idle_rounds + 1 } else { 0 };
             if idle_rounds == IDLE_ROUNDS_MAX {
                 break;
@@ -182,8 +201,60 @@ impl Engine {
                 outcome.problems.insert(operation.key.clone(), reason.to_owned());
             }
         }
+        // Such a folder is left over from a WebDAV client. In the drive it would take the place of the real shares.
+        let is_own_root = self.client.root().is_none() && self.remote.path.is_empty();
+        let is_shares_folder = |key: &str| is_own_root && key == SHARES_FOLDER && !self.trees.remote.contains_key(key);
+        if operations.iter().any(|planned| planned.action == Action::MakeRemote && is_shares_folder(&planned.key)) {
+            let reason = pick(
+                "this name is reserved for what others share with you: rename or exclude the folder",
+                "공유받은 항목에 쓰이는 이름입니다. 폴더 이름을 바꾸거나 제외하세요",
+            );
+            outcome.problems.insert(SHARES_FOLDER.to_owned(), reason.to_owned());
+            operations.retain(|planned| !is_below(&planned.key, SHARES_FOLDER));
+        }
         operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
         Ok(Round::new(&self.trees, operations, is_busy))
+    }
+
+    /// Moves on the server what was moved here from another synced folder. Returns the number of entries it has handled.
+    async fn move_from_neighbours(&mut self, operations: &[Operation], outcome: &mut Outcome) -> Result<usize> {
+        let may_have_moved =
+            |operation: &&Operation| operation.action == Action::RemoveLocal || creates_entry(&self.trees, operation);
+        let candidates: Vec<&Operation> = operations.iter().filter(may_have_moved).collect();
+        self.origins = if candidates.is_empty() { Origins::default() } else { self.neighbours.origins() };
+        let mut handled = 0;
+        let mut returned = Vec::new();
+        for Operation { key, action } in candidates {
+            let Some(local) = self.trees.local.get(key).filter(|local| self.origins.has(local)) else { continue };
+            if *action == Action::RemoveLocal {
+                // The entry was moved away and back while this sync did not run. It is new here, and not deleted.
+                returned.push(Change::Remove(key.clone()));
+                handled += 1;
+            } else if let Some(changes) = self.origins.move_here(&self.client, &self.remote, &self.trees, local).await?
+            {
+                self.state.commit(&changes).context(StateNotWritten)?;
+                self.apply_changes(changes);
+                outcome.counts.moved += 1;
+                handled += 1;
+            }
+        }
+        if !returned.is_empty() {
+            self.state.commit(&returned).context(StateNotWritten)?;
+            self.apply_changes(returned);
+        }
+        Ok(handled)
+    }
+
+    /// Leaves out the entries from other synced folders whose new folder does not exist in the drive yet, and what is in
+    /// them. They are moved in the next round.
+    fn without_waiting_entries(&self, mut operations: Vec<Operation>) -> Vec<Operation> {
+        let is_waiting = |key: &str| {
+            !self.trees.remote.contains_key(key)
+                && parent_of(key).is_some_and(|folder| !self.trees.remote.contains_key(folder))
+                && self.trees.local.get(key).is_some_and(|local| self.origins.has(local))
+        };
+        operations.retain(|operation| !is_waiting(&operation.key) && !ancestors(&operation.key).any(is_waiting));
+        operations
     }
 
     /// Updates the trees of both sides. Returns whether something changed during the scan.

@@ -25,7 +25,7 @@ use super::tree::{
     Local, LocalFile, LocalItem, Remote, RemoteFile, RemoteItem, Synced, Tree, Trees, below, key, name_of, parent_of,
 };
 use crate::attributes::{make_private, rfc3339, set_executable};
-use crate::client::{DriveClient, Entry, File, Refused, is_retryable};
+use crate::client::{DriveClient, Entry, File, Refused, is_refused, is_retryable};
 use crate::download::{DownloadTarget, fetch_part};
 use crate::entries;
 use crate::session::{Base, PIECE_BYTES, SessionKind, UploadSession};
@@ -296,8 +296,7 @@ impl OperationContext<'_> {
         argument: &Value,
     ) -> Result<File> {
         // The known chunks are those of the revision that was synced last, so only this revision can be copied from.
-        // Members of a shared folder cannot copy ranges.
-        let synced = if self.client.root().is_none() { self.trees.synced.get(key) } else { None };
+        let synced = self.trees.synced.get(key);
         let base =
             synced.and_then(|synced| Some((synced, synced.file()?))).filter(|(_, (rev, _))| base_rev == Some(*rev));
         let base =
@@ -340,6 +339,15 @@ impl OperationContext<'_> {
                 std::fs::remove_file(&state_file).ok();
             }
             Ok(_) => drop(std::fs::remove_file(&state_file)),
+        }
+        // An earlier release copies no ranges in a shared folder. Once the known chunks are replaced, the next attempt
+        // sends everything.
+        if known.is_some()
+            && self.client.root().is_some()
+            && sent.as_ref().is_err_and(|error| is_refused(error, "invalid"))
+        {
+            self.state.commit(&[Change::PutChunks(key.to_owned(), chunks.clone())])?;
+            return Err(Changed.into());
         }
         sent
     }

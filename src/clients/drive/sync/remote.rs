@@ -95,7 +95,7 @@ impl RemoteTree {
                 say!(
                     "{} no longer exists in the drive; the local folder was not changed",
                     "드라이브에 {} 폴더가 더 이상 없습니다. 로컬 폴더는 바꾸지 않았습니다",
-                    self.path
+                    [client.root_name(), &self.path].concat()
                 )
             };
             if is_missing { error.context(Stopped(gone())) } else { error }

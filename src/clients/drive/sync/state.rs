@@ -6,10 +6,16 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use onggi_cli_support::language::pick;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::delta::Chunks;
+use super::handover::Address;
 use super::tree::{Synced, Tree};
+use crate::client::DriveClient;
+
+/// The name of the database in the hidden directory.
+pub const FILE: &str = "state.redb";
 
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
 const SYNCED: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("synced");
@@ -26,6 +32,13 @@ pub struct Pair {
     /// within one drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
+}
+
+impl Pair {
+    pub fn new(client: &DriveClient, folder: String) -> Self {
+        let root = client.root().map(str::to_owned);
+        Self { endpoint: client.endpoint().to_owned(), user: client.user().to_owned(), folder, root }
+    }
 }
 
 pub struct State {
@@ -60,7 +73,23 @@ impl State {
         Self::open_or_create(file, pair)
     }
 
+    /// Opens the database if there is one, whatever folder it belongs to, and returns that folder too.
+    pub fn open_existing(file: &Path) -> Result<Option<(Self, Pair)>> {
+        if !file.exists() {
+            return Ok(None);
+        }
+        let state = Self::open_unbound(file)?;
+        // `open` reports a database that cannot be read.
+        Ok(state.about("pair").ok().flatten().map(|pair| (state, pair)))
+    }
+
     fn open_or_create(file: &Path, pair: &Pair) -> Result<Self> {
+        let state = Self::open_unbound(file)?;
+        state.bind_to(pair)?;
+        Ok(state)
+    }
+
+    fn open_unbound(file: &Path) -> Result<Self> {
         let database = Database::create(file).map_err(|error| match error {
             redb::DatabaseError::DatabaseAlreadyOpen => {
                 anyhow::anyhow!(pick("this folder is already being synced", "이 폴더는 이미 동기화 중입니다"))
@@ -70,9 +99,33 @@ impl State {
             }
             error => anyhow::anyhow!(error).context(format!("cannot open {}", file.display())),
         })?;
-        let state = Self { database };
-        state.bind_to(pair)?;
-        Ok(state)
+        Ok(Self { database })
+    }
+
+    fn about<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        let table = self.database.begin_read()?.open_table(ABOUT)?;
+        let found = table.get(name)?;
+        Ok(found.map(|bytes| serde_json::from_slice(bytes.value())).transpose()?)
+    }
+
+    /// Returns how the command line named the folder when it was last given to another owner.
+    pub fn former_address(&self) -> Result<Option<Address>> {
+        self.about("former address")
+    }
+
+    /// Binds the database to the same folder in another drive, and replaces the synced entries, all at once.
+    pub fn rebind(&self, pair: &Pair, address: &Address, entries: &Tree<Synced>) -> Result<()> {
+        let write = self.database.begin_write()?;
+        {
+            let mut about = write.open_table(ABOUT)?;
+            about.insert("pair", serde_json::to_vec(pair)?.as_slice())?;
+            about.insert("former address", serde_json::to_vec(address)?.as_slice())?;
+            let mut synced = write.open_table(SYNCED)?;
+            for (key, entry) in entries {
+                synced.insert(key.as_str(), serde_json::to_vec(entry)?.as_slice())?;
+            }
+        }
+        Ok(write.commit()?)
     }
 
     fn bind_to(&self, pair: &Pair) -> Result<()> {

@@ -1,5 +1,6 @@
-//! Copies or moves one entry from a tree or shared folder to another, for a client's request. A copy that cannot be
-//! finished is rolled back.
+//! Copies or moves one entry from a tree or shared folder to another, for protocols in which the copy may replace a
+//! file. A replaced file gets the current contents as a new revision. Anything else is left to `with_history`, except
+//! before format level 4, where only the current contents are copied. A copy that cannot be finished is rolled back.
 //!
 //! Invariant: the source of a move goes to the trash only when the copy is complete, and only if the source has not
 //! changed since it was copied.
@@ -7,11 +8,11 @@
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::TreePath;
-use onggi_cluster::metadata::tree::command::{At, WriteMode};
+use onggi_cluster::metadata::tree::command::{At, TreeChange, WriteMode};
 
 use crate::access::credential_check::CredentialCheck;
 use crate::drive::actor::Actor;
-use crate::drive::copy::{Copier, CopyPolicy, run_to_completion};
+use crate::drive::copy::{Copier, CopyPolicy, Relocation, run_to_completion};
 use crate::drive::entries::Entry;
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
@@ -36,11 +37,17 @@ impl CrossTreeCopy {
 }
 
 impl DriveService {
-    /// Copies or moves an entry to another tree, and returns the copy. The copy has the current revisions, with their
-    /// times and attributes.
+    /// Copies or moves an entry to another tree, and returns the copy.
     pub async fn copy_across(&self, request: CrossTreeCopy) -> Result<Entry> {
         let service = self.clone();
         run_to_completion(async move {
+            if request.mode == WriteMode::Add && service.metadata.level() >= TreeChange::MOVE_ACROSS_LEVEL {
+                let CrossTreeCopy { from, source, to, path, is_move, .. } = request;
+                let rev = source.record.file().map(|file| file.head.rev);
+                let source = At::Entry(source.record.id);
+                let request = Relocation { from, source, includes_trash: false, to, path, autorename: false, is_move };
+                return Box::pin(service.relocate_with_history(&request, rev)).await;
+            }
             match request.source.record.file() {
                 Some(file) => service.copy_file_across(&request, file.head.rev).await,
                 None => service.copy_folder_across(&request).await,
@@ -58,7 +65,7 @@ impl DriveService {
         match self.trash_source_if_move(request, rev).await {
             // A file that got a new revision keeps it, with the old one in its history.
             Err(error @ Error::Refused(_)) if request.mode == WriteMode::Add => {
-                Err(self.roll_back_copy(&request.to, copy.record.id, error).await)
+                Err(self.roll_back_copy(&request.to, copy.record.id, None, error).await)
             }
             trashed => trashed.map(|()| copy),
         }
@@ -78,10 +85,10 @@ impl DriveService {
         };
         let copy = match filled.await {
             Ok(copy) => copy,
-            Err(error) => return Err(self.roll_back_copy(to, top, error).await),
+            Err(error) => return Err(self.roll_back_copy(to, top, None, error).await),
         };
         match self.trash_source_if_move(request, folder.subtree_seq).await {
-            Err(error @ Error::Refused(_)) => Err(self.roll_back_copy(to, top, error).await),
+            Err(error @ Error::Refused(_)) => Err(self.roll_back_copy(to, top, None, error).await),
             // After other errors the source may already be in the trash, so the copy is kept.
             trashed => trashed.map(|()| copy),
         }
@@ -98,12 +105,18 @@ impl DriveService {
         }
     }
 
-    /// Moves an unfinished copy to the trash, and returns `cause`.
-    async fn roll_back_copy(&self, actor: &Actor, copy: EntryId, cause: Error) -> Error {
+    /// Moves an unfinished copy to the trash, unless it has another revision than `expected_rev`. Returns `cause`.
+    pub(super) async fn roll_back_copy(
+        &self,
+        actor: &Actor,
+        copy: EntryId,
+        expected_rev: Option<u64>,
+        cause: Error,
+    ) -> Error {
         // The rollback is not rechecked, because the cause may be that the request's credentials were revoked.
         let mut actor = actor.clone();
         actor.principal.credential_check = CredentialCheck::none();
-        if let Err(error) = self.trash_entry(&actor, At::Entry(copy), None).await {
+        if let Err(error) = self.trash_entry(&actor, At::Entry(copy), expected_rev).await {
             tracing::info!(%error, "a copy to another drive has failed, and stays as far as it came");
         }
         cause

@@ -18,9 +18,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::drive::actor::RenameReason;
-use crate::drive::transfer::mirror::Mirror;
+use crate::drive::transfer::mirror::{Mirror, Revisions};
 use crate::drive::transfer::side::TransferSide;
-use crate::drive::transfer::{RETENTION_MS, TransferService, bytes_with_history};
+use crate::drive::transfer::{DONE_RETENTION_MS, RETENTION_MS, TransferService, bytes_with_history};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The time between two polls for new transfers, and for changes to a running transfer.
@@ -86,7 +86,9 @@ impl TransferService {
         let jobs = self.drive.metadata.read_system_local_copy(transfer::transfers).await?;
         for job in jobs {
             if !job.state.is_running() {
-                if job.changed_ms.saturating_add(RETENTION_MS) <= self.drive.metadata.earliest_ms() {
+                let is_done = job.state == TransferState::Ended(TransferEnd::Done);
+                let retention_ms = if is_done { DONE_RETENTION_MS } else { RETENTION_MS };
+                if job.changed_ms.saturating_add(retention_ms) <= self.drive.metadata.earliest_ms() {
                     self.commit(TransferChange::Forget { id: job.id, step: job.step }).await?;
                 }
                 continue;
@@ -233,7 +235,8 @@ impl TransferService {
             EarlierCopy::Hidden(copy) => copy,
             EarlierCopy::Nothing | EarlierCopy::Linked => self.begin_copy(job, &from, &to).await?,
         };
-        let mirror = Mirror { from, to, folder: job.folder, copy };
+        let mirror =
+            Mirror { from, to, folder: job.folder, copy, revisions: Revisions::All, replaces_changed_files: false };
         if Box::pin(self.copy_and_link(job, &mirror)).await? {
             self.release_source(job, Some(&mirror.from)).await
         } else {

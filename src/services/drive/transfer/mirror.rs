@@ -15,10 +15,13 @@ use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::tree::query::DEPTH_MAX;
 use onggi_cluster::metadata::tree::transfer::attachment::{self, Attachment};
-use onggi_cluster::metadata::tree::transfer::{ArrivingEntry, TransferStep, names_below};
-use onggi_cluster::metadata::tree::{self, EntryRecord, LinkRecord, PlaceRecord, RevisionRecord};
-use onggi_cluster::metadata::view::MetadataView;
+use onggi_cluster::metadata::tree::transfer::{ArrivingEntry, TransferStep};
+use onggi_cluster::metadata::tree::{
+    self, Author, EntryRecord, LinkRecord, PlaceRecord, RevisionReason, RevisionRecord, comments, dav,
+};
+use onggi_cluster::metadata::view::{MetadataView, record};
 
 use crate::drive::name;
 use crate::drive::revisions::stored_content;
@@ -35,11 +38,25 @@ const REVISIONS_MAX: u64 = 50_000;
 /// The most attempts to read a file whose revisions are removed in the meantime.
 const READS_MAX: u32 = 3;
 
-pub(super) struct Mirror {
+/// The name of a single file in its hidden copy.
+const SINGLE_FILE: &str = "file";
+
+pub(in crate::drive) struct Mirror {
     pub from: TransferSide,
     pub to: TransferSide,
+    /// The folder in the source, or the single file.
     pub folder: EntryId,
     pub copy: EntryId,
+    pub revisions: Revisions,
+    /// Whether a file that has changed is copied anew, instead of getting the revisions that it lacks.
+    pub replaces_changed_files: bool,
+}
+
+/// The revisions of a file that are copied.
+pub(in crate::drive) enum Revisions {
+    All,
+    /// Only the current contents, as a new revision by this author, who may not read the history.
+    HeadAs(Author),
 }
 
 /// A folder in the source, and its copy.
@@ -51,8 +68,9 @@ struct Pair {
     since: Option<u64>,
 }
 
-/// A live entry, with its name and revisions.
+/// An entry, with its name and revisions.
 struct Stored {
+    /// Empty for an item of the trash.
     name: String,
     record: EntryRecord,
     /// Oldest first, with the head.
@@ -72,7 +90,7 @@ impl Mirror {
                     .from
                     .read(move |view, tree| tree::query::list_folder(view, tree, pair.source, after.as_deref(), PAGE));
                 let mut page = page.await?;
-                page.entries.retain(|(_, record)| pair.since.is_none_or(|since| last_change(record) > since));
+                page.entries.retain(|(_, record)| pair.since.is_none_or(|since| record.last_change() > since));
                 let copies = stream::iter(page.entries).map(|(name, record)| self.copy_entry(pair, name, record));
                 let subfolders: Vec<Option<Pair>> = copies.buffer_unordered(CONCURRENT_COPIES).try_collect().await?;
                 pending.extend(subfolders.into_iter().flatten());
@@ -128,11 +146,25 @@ impl Mirror {
             let since = pair.since.filter(|since| record.changed_seq <= *since);
             return Box::pin(self.copy_subfolder(destination, record.id, since)).await.map(Some);
         }
+        self.copy_file_with_retries(&destination, record.id).await.map(|()| None)
+    }
+
+    /// Runs one pass over a source that is a single file. The file becomes the only entry of the copy.
+    pub async fn copy_single_file(&self) -> Result<()> {
+        let file = self.folder;
+        let found = self.from.read(move |view, tree| tree::query::find_anywhere(view, tree, file)).await?;
+        let (source, _) = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
+        let name = name::normalize_part(SINGLE_FILE);
+        self.copy_file_with_retries(&ArrivingEntry { parent: self.copy, name, created_ms: source.created_ms }, file)
+            .await
+    }
+
+    async fn copy_file_with_retries(&self, destination: &ArrivingEntry, entry: EntryId) -> Result<()> {
         let mut reads = 1;
         loop {
-            match Box::pin(self.copy_file(&destination, record.id)).await {
+            match Box::pin(self.copy_file(destination, entry)).await {
                 Err(Error::Vanished) if reads < READS_MAX => reads += 1,
-                copied => return copied.map(|()| None),
+                copied => return copied,
             }
         }
     }
@@ -152,15 +184,30 @@ impl Mirror {
 
     /// Adds the revisions that the copy lacks. If an earlier revision has changed, the file is copied again.
     async fn copy_file(&self, destination: &ArrivingEntry, entry: EntryId) -> Result<()> {
-        let Some(source) = self.from.read(move |view, tree| read_stored_entry(view, tree, entry)).await? else {
+        let Some(mut source) = self.from.read(move |view, tree| read_stored_entry(view, tree, entry)).await? else {
             return Ok(());
         };
-        if source.record.totals().revisions > REVISIONS_MAX {
+        if let Revisions::HeadAs(author) = &self.revisions {
+            let modified_ms = self.to.drive.metadata.latest_time().unix_ms;
+            let head = source.revisions.pop().map(|head| RevisionRecord {
+                modified_ms,
+                client_modified_ms: head.client_modified_ms.or(Some(head.modified_ms)),
+                author: author.clone(),
+                reason: RevisionReason::Copy,
+                keep: false,
+                label: String::new(),
+                ..head
+            });
+            source.revisions = Vec::from_iter(head);
+        } else if source.record.totals().revisions > REVISIONS_MAX {
             return Err(Error::Refused(Refusal::TooManyEntries { limit: REVISIONS_MAX }));
         }
         let mut copied = 0;
         if let Some(existing) = self.occupant(destination).await? {
-            if existing.name == destination.name.name && starts_with_revisions(&source.revisions, &existing.revisions) {
+            if !self.replaces_changed_files
+                && existing.name == destination.name.name
+                && starts_with_revisions(&source.revisions, &existing.revisions)
+            {
                 copied = existing.revisions.len();
             } else {
                 self.discard(existing.record.id).await?;
@@ -210,7 +257,7 @@ impl Mirror {
         self.to.drop_copy(discarded).await
     }
 
-    /// Copies the attachments of all entries. The source must be sealed, and the copy equal to it.
+    /// Copies the attachments of all entries. The copy must be equal to the source.
     pub async fn copy_attachments(&self, with_members: bool) -> Result<()> {
         let folder = self.folder;
         let mut from = Vec::<u8>::new();
@@ -244,6 +291,25 @@ impl Mirror {
             let Some(next) = next else { return Ok(()) };
             from = next;
         }
+    }
+
+    /// Copies the properties and comments of a source that is a single file.
+    pub async fn copy_attachments_of_single_file(&self) -> Result<()> {
+        let file = self.folder;
+        let read = self.from.read(move |view, tree| {
+            let properties = dav::dav(view, tree, file)?.properties;
+            let mut attachments =
+                Vec::from_iter((!properties.is_empty()).then_some(Attachment::Properties(properties)));
+            attachments
+                .extend(comments::comments(view, tree, file, 0, usize::MAX)?.into_iter().map(Attachment::Comment));
+            Ok(attachments)
+        });
+        for attachments in read.await?.chunks(ATTACHMENTS_PER_COMMAND) {
+            let named = attachments.iter().map(|attached| (vec![SINGLE_FILE.to_owned()], attached.clone())).collect();
+            let attachments = self.locate(named).await?;
+            self.to.step(TransferStep::Attach { copy: self.copy, attachments }).await?;
+        }
+        Ok(())
     }
 
     /// Stores the note by which a member, a user or a team, will find the entry in the target. A deleted member gets no
@@ -297,8 +363,25 @@ impl Mirror {
     }
 }
 
-fn last_change(record: &EntryRecord) -> u64 {
-    record.folder().map_or(record.changed_seq, |folder| folder.subtree_seq)
+/// Returns the names that lead from a folder to an entry in it. The folder may be in the trash.
+pub(super) fn names_below(
+    view: &dyn MetadataView,
+    tree: TreeSpace,
+    folder: EntryId,
+    mut entry: EntryId,
+) -> onggi_cluster::Result<Option<Vec<String>>> {
+    let mut names = Vec::new();
+    while entry != folder {
+        match record::<PlaceRecord>(view, &tree.place(entry))? {
+            Some(PlaceRecord::Live { parent, name }) if names.len() <= DEPTH_MAX => {
+                names.push(name.name);
+                entry = parent;
+            }
+            _ => return Ok(None),
+        }
+    }
+    names.reverse();
+    Ok(Some(names))
 }
 
 fn read_stored_entry(
@@ -306,8 +389,10 @@ fn read_stored_entry(
     tree: TreeSpace,
     entry: EntryId,
 ) -> onggi_cluster::Result<Option<Stored>> {
-    let Some((record, PlaceRecord::Live { name, .. })) = tree::query::find_anywhere(view, tree, entry)? else {
-        return Ok(None);
+    let Some((record, place)) = tree::query::find_anywhere(view, tree, entry)? else { return Ok(None) };
+    let name = match place {
+        PlaceRecord::Live { name, .. } => name.name,
+        PlaceRecord::Trashed { .. } => String::new(),
     };
     let mut revisions = Vec::new();
     if let Some(file) = record.file() {
@@ -315,7 +400,7 @@ fn read_stored_entry(
         revisions.reverse();
         revisions.push(file.head.clone());
     }
-    Ok(Some(Stored { name: name.name, record, revisions }))
+    Ok(Some(Stored { name, record, revisions }))
 }
 
 /// Returns a revision without the fields that are specific to its tree.

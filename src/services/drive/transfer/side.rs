@@ -14,6 +14,7 @@ use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep, names_b
 use onggi_cluster::metadata::tree::{self, LinkRecord, Totals};
 use onggi_cluster::metadata::view::MetadataView;
 
+use crate::CredentialCheck;
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
 use crate::drive::copy::drop_hidden_copy;
@@ -26,7 +27,7 @@ const PAGE: usize = 1_000;
 /// The most links that a folder may have, because they are all transferred in one command.
 const LINKS_MAX: usize = 5_000;
 
-pub(super) struct TransferSide {
+pub(in crate::drive) struct TransferSide {
     pub drive: DriveService,
     pub actor: Actor,
     pub is_enabled: bool,
@@ -41,12 +42,28 @@ impl TransferSide {
     pub async fn open(drive: &DriveService, user: Option<UserRecord>, run: TransferRun) -> Result<Option<Self>> {
         let Some(user) = user else { return Ok(None) };
         let is_enabled = user.enabled;
-        let actor = actor_of(user);
+        Self::open_as(drive, actor_of(user), is_enabled, run).await
+    }
+
+    async fn open_as(drive: &DriveService, actor: Actor, is_enabled: bool, run: TransferRun) -> Result<Option<Self>> {
         let found = drive.read_existing(&actor, |view, tree| {
             Ok(tree::query::tree(view, tree.0.owner, tree.0.bucket)?.map(|record| (tree, record.created_ms)))
         });
         let found = found.await?.flatten();
         Ok(found.map(|(tree, created_ms)| Self { drive: drive.clone(), actor, is_enabled, tree, created_ms, run }))
+    }
+
+    /// Opens the tree of an actor whose role the caller has checked. The steps are made in the owner's name, while the
+    /// actor's credentials are valid.
+    pub async fn for_request(drive: &DriveService, actor: &Actor, run: TransferRun) -> Result<Self> {
+        let actor = Actor::new(actor.principal.clone(), actor.device.clone());
+        let side = Self::open_as(drive, actor, true, run).await?;
+        side.ok_or(Error::Refused(Refusal::NoSuchEntry))
+    }
+
+    /// Lets the side clean up after a request whose credentials were revoked.
+    pub fn stop_checking_credentials(&mut self) {
+        self.actor.principal.credential_check = CredentialCheck::none();
     }
 
     pub fn user(&self) -> UserId {
@@ -79,7 +96,7 @@ impl TransferSide {
         }
     }
 
-    async fn change(&self, change: TreeChange) -> Result<Outcome> {
+    pub async fn change(&self, change: TreeChange) -> Result<Outcome> {
         let bucket = self.tree.0.bucket;
         let author = self.actor.author();
         let quota_bytes = self.actor.principal.quota_bytes;

@@ -9,7 +9,7 @@ use crate::compat::tus::reply::{self, OFFSET, Result, TusError};
 use crate::error::DriveError;
 use crate::file_metadata;
 use crate::operations::resume_upload::open;
-use crate::request::{self, OwnDrive};
+use crate::request::{self, OwnOrSharedDrive};
 use crate::router::DriveApi;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
@@ -23,7 +23,7 @@ const CHECKSUM_MISMATCH: u16 = 460;
 
 pub async fn patch(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Path(session): Path<String>,
     request: Request,
 ) -> Result<Response> {
@@ -50,16 +50,14 @@ pub async fn patch(
 /// `POST` with X-HTTP-Method-Override, for proxies that block other methods.
 pub async fn overridden(
     api: State<DriveApi>,
-    own_drive: OwnDrive,
+    drive: OwnOrSharedDrive,
     session: Path<String>,
     request: Request,
 ) -> Result<Response> {
     match request::text(request.headers(), "x-http-method-override") {
-        Some("PATCH") => patch(api, own_drive, session, request).await,
-        Some("HEAD") => crate::compat::tus::uploads::progress(api, own_drive, session, request.headers().clone()).await,
-        Some("DELETE") => {
-            crate::compat::tus::uploads::terminate(api, own_drive, session, request.headers().clone()).await
-        }
+        Some("PATCH") => patch(api, drive, session, request).await,
+        Some("HEAD") => crate::compat::tus::uploads::progress(api, drive, session, request.headers().clone()).await,
+        Some("DELETE") => crate::compat::tus::uploads::terminate(api, drive, session, request.headers().clone()).await,
         _ => Err(DriveError::new(StatusCode::METHOD_NOT_ALLOWED, "invalid", "continue an upload with PATCH").into()),
     }
 }

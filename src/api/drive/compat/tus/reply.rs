@@ -14,6 +14,7 @@ use onggi_cluster::metadata::object::ChecksumAlgorithm;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_formats::http::timestamp::http_date;
 use onggi_services::Error;
+use onggi_services::drive::actor::Actor;
 use onggi_services::drive::concatenation::PieceChecksum;
 use onggi_services::drive::name::{self, UPLOAD_METADATA};
 use onggi_services::drive::session::Session;
@@ -124,8 +125,9 @@ pub fn with_length(mut response: Response, session: &Session) -> Response {
     response
 }
 
-pub fn location(head: &Parts, session: UploadId) -> String {
-    format!("{}/files/tus/{session}", request::origin(&head.uri, &head.headers))
+pub fn location(head: &Parts, actor: &Actor, session: UploadId) -> String {
+    let root = request::root_of(actor).map_or_else(String::new, |root| format!("?root={root}"));
+    format!("{}/files/tus/{session}{root}", request::origin(&head.uri, &head.headers))
 }
 
 pub fn with_location(mut response: Response, location: String) -> Response {

@@ -13,7 +13,7 @@ use crate::error::DriveError;
 use crate::file_metadata;
 use crate::operations::download::insert;
 use crate::operations::resume_upload::open;
-use crate::request::{self, OwnDrive};
+use crate::request::{self, OwnOrSharedDrive};
 use crate::router::DriveApi;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
@@ -35,7 +35,11 @@ pub async fn capabilities() -> Response {
 }
 
 /// `POST`: begins an upload, with its first bytes if the body has any.
-pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Response> {
+pub async fn create(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    request: Request,
+) -> Result<Response> {
     let (head, body) = request.into_parts();
     reply::check_headers(&Method::POST, &head.headers)?;
     let concatenation = match parse_concat_header(&head.headers)? {
@@ -57,7 +61,7 @@ pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     }
     let new = NewSession { details, kind: SessionKind::Sequential, bytes };
     let session = api.drive().create_session(&actor, new).await?;
-    let location = reply::location(&head, session);
+    let location = reply::location(&head, &actor, session);
     let session = api.drive().session(&actor, session).await?;
     let has_body = request::content_length(&head.headers).is_none_or(|length| length > 0);
     let brings_bytes = has_body && request::content_type(&head.headers) == Some("application/offset+octet-stream");
@@ -73,7 +77,7 @@ pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
 /// the file could not be created when the last bytes arrived, it is created here, or the client gets the reason.
 pub async fn progress(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Path(session): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response> {
@@ -85,7 +89,7 @@ pub async fn progress(
 /// `DELETE`: cancels an upload.
 pub async fn terminate(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Path(session): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response> {
@@ -132,7 +136,7 @@ pub async fn concatenate(api: &DriveApi, actor: &Actor, head: &Parts, text: Stri
     let details = SessionDetails { concatenation: Some(Concatenation::Final { text }), ..requested };
     let target = file_metadata::target(&details)?;
     let combined = api.drive().concatenate(actor, partials, details, target).await?;
-    let location = reply::location(head, combined.record.session);
+    let location = reply::location(head, actor, combined.record.session);
     Ok(reply::with_location(reply::session_response(StatusCode::CREATED, &combined), location))
 }
 
@@ -160,7 +164,7 @@ async fn partials(api: &DriveApi, actor: &Actor, text: &str) -> Result<Vec<Sessi
 fn session_of(address: &str) -> Result<&str> {
     let no_upload = || DriveError::invalid(format!("{} is not the address of an upload", address.escape_debug()));
     let (_, session) = address.rsplit_once(COLLECTION).ok_or_else(no_upload)?;
-    Ok(session)
+    Ok(session.split_once('?').map_or(session, |(session, _root)| session))
 }
 
 #[cfg(test)]
@@ -189,6 +193,7 @@ mod tests {
         }
         assert_eq!(session_of("https://host:1/files/tus/0a").unwrap(), "0a");
         assert_eq!(session_of("/files/tus/0a").unwrap(), "0a");
+        assert_eq!(session_of("/files/tus/0a?root=7-1").unwrap(), "0a");
         assert!(session_of("/files/upload/0a").is_err());
     }
 }

@@ -8,7 +8,7 @@ use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, SaveFile, WriteMode};
 use onggi_cluster::metadata::tree::helper_files::{is_backup_of, is_random};
-use onggi_cluster::metadata::tree::{EntryName, TreePath};
+use onggi_cluster::metadata::tree::{EntryName, MemberRole, TreePath};
 use onggi_formats::http::timestamp::http_date;
 use onggi_services::drive::copy::CrossTreeCopy;
 use onggi_services::drive::entries::Entry;
@@ -303,8 +303,8 @@ async fn copy_or_move_in_tree(
         // The copy is of the revision that met the conditions.
         let rev = (request.is_conditional() && !source.record.is_folder()).then(|| properties::state(source));
         drive.copy_entry(actor, at, rev, to, false).await
-    } else if request.is_conditional() && request.mount.is_none() {
-        drive.move_if_unchanged(actor, source, to).await
+    } else if request.is_conditional() && request.mount.as_ref().is_none_or(|mount| mount.is_space()) {
+        drive.move_if_unchanged(&drive.as_owner_of_space(actor, MemberRole::Editor).await?, source, to).await
     } else {
         drive.move_entry(actor, at, to, false).await
     }

@@ -3,7 +3,8 @@
 //! the ids and permissions that clients see. The drive service checks for each request what a member may do.
 //!
 //! Invariants: nothing in the user's own drive is hidden, and the ETag of a virtual folder changes with everything
-//! below it.
+//! below it. No entry is created under a name that the folder of shares can have, even while nothing is shared: a sync
+//! client would put there what it still holds of a share that has ended.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -90,7 +91,7 @@ pub enum ResolvedPath {
     Index(Box<VirtualFolder>),
     /// A share, with the path as its members see it.
     Shared(Arc<Mount>, TreePath),
-    /// A path below a virtual folder, where nothing exists and nothing can be created.
+    /// A path below a virtual folder, or with a name that is reserved for one, where nothing exists and nothing can be created.
     Missing,
 }
 
@@ -103,6 +104,13 @@ pub struct Mounts<'a> {
 
 fn hash(text: &str) -> u64 {
     Sha256::digest(text)[..8].iter().fold(0, |hash, byte| hash << 8 | u64::from(*byte))
+}
+
+/// Returns whether a folded name is one that the folder of shares can have.
+fn is_top_name(key: &str) -> bool {
+    let Some(rest) = key.strip_prefix(&TOP.to_ascii_lowercase()) else { return false };
+    let number = rest.strip_prefix(" (").and_then(|rest| rest.strip_suffix(')')?.parse::<usize>().ok());
+    rest.is_empty() || number.is_some_and(|number| (2..=TOP_NUMBER_MAX).contains(&number))
 }
 
 impl Mount {
@@ -152,12 +160,17 @@ impl EntryHome {
     }
 
     pub fn file_id(&self, entry: &Entry) -> u64 {
+        self.qualified(entry.record.id.0)
+    }
+
+    /// Makes the id of an entry, or the number of an item in the trash, unique among all that the user sees.
+    pub fn qualified(&self, number: u64) -> u64 {
         let home_number = match self {
             Self::Own => 0,
             Self::Index => VIRTUAL_FOLDER,
             Self::Shared(mount) => mount.number(),
         };
-        home_number << ENTRY_BITS | entry.record.id.0
+        home_number << ENTRY_BITS | number
     }
 
     /// Returns the entry with this `fileid`, if the id belongs to this home.
@@ -257,12 +270,12 @@ fn take_space(top: &EntryName, name: EntryName, shares: &mut Vec<SharedWithMe>) 
 
 impl Mounts<'_> {
     pub async fn resolve(self, path: &[EntryName]) -> Result<ResolvedPath> {
-        let Some(first) = path.first().filter(|first| first.key.starts_with(&TOP.to_ascii_lowercase())) else {
-            return Ok(ResolvedPath::Own);
+        let Some(first) = path.first().filter(|first| is_top_name(&first.key)) else { return Ok(ResolvedPath::Own) };
+        let Some(top) = self.top_name().await?.filter(|top| top.key == first.key) else {
+            return Ok(if self.has_own_entry(first).await? { ResolvedPath::Own } else { ResolvedPath::Missing });
         };
-        let Some(top) = self.top_name().await?.filter(|top| top.key == first.key) else { return Ok(ResolvedPath::Own) };
         let Some(second) = path.get(1) else {
-            return Ok(self.index().await?.map_or(ResolvedPath::Own, |index| ResolvedPath::Index(index.into())));
+            return Ok(self.index().await?.map_or(ResolvedPath::Missing, |index| ResolvedPath::Index(index.into())));
         };
         let owners = self.owners().await?;
         let is_named =
@@ -410,11 +423,17 @@ impl Mounts<'_> {
     async fn top_name(self) -> Result<Option<EntryName>> {
         for number in 1..=TOP_NUMBER_MAX {
             let name = name::entry_name(&if number == 1 { TOP.to_owned() } else { format!("{TOP} ({number})") })?;
-            match self.api.drive().entry(self.user, At::Path(vec![name.clone()])).await {
-                Err(Error::Refused(Refusal::NoSuchEntry)) => return Ok(Some(name)),
-                taken => drop(taken?),
+            if !self.has_own_entry(&name).await? {
+                return Ok(Some(name));
             }
         }
         Ok(None)
+    }
+
+    async fn has_own_entry(self, name: &EntryName) -> Result<bool> {
+        match self.api.drive().entry(self.user, At::Path(vec![name.clone()])).await {
+            Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(false),
+            found => Ok(found.map(|_| true)?),
+        }
     }
 }

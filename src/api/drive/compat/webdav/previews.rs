@@ -7,6 +7,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 use http::request::Parts;
+use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::name;
 use onggi_services::drive::thumbnails::ThumbnailSupport;
@@ -91,7 +92,8 @@ async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
     };
     let file = match at {
         At::Entry(entry) if head.uri.path() == IN_TRASH => {
-            api.drive().file_including_trash(&resolved.actor, entry).await?
+            let owner = api.drive().as_owner_of_space(&resolved.actor, MemberRole::Editor).await?;
+            api.drive().file_including_trash(&owner, entry).await?
         }
         at => api.drive().file(&resolved.actor, at, None).await?,
     };

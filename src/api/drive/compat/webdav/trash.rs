@@ -1,4 +1,5 @@
-//! Nextcloud's trash bin: lists, reads, restores and purges the items of the drive's trash.
+//! Nextcloud's trash bin: lists, reads, restores and purges the items of the drive's trash, and of the spaces
+//! in which the user may edit. Emptying it purges only the user's own items.
 //! An item is named `NAME.dNUMBER`, by its number in the trash. A deleted folder is one item: what is in it can be read, but
 //! is restored or purged only with it.
 
@@ -8,18 +9,21 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH};
 use http::{HeaderValue, StatusCode};
+use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::tree::query::Walked;
-use onggi_cluster::metadata::tree::{EntryKind, EntryName, TrashRecord};
+use onggi_cluster::metadata::tree::{EntryKind, EntryName, MemberRole, TrashRecord};
 use onggi_formats::http::timestamp::http_date;
 use onggi_services::Error;
-use onggi_services::drive::name;
+use onggi_services::drive::actor::Actor;
 use onggi_services::drive::thumbnails::ThumbnailSupport;
 use onggi_services::drive::whole_folder::PinnedFile;
+use onggi_services::drive::{DriveService, name};
 use onggi_web_middleware::html::escaped;
 
 use crate::compat::webdav::document::DAV;
 use crate::compat::webdav::listing::{self, Row};
 use crate::compat::webdav::locks::ChangeKind;
+use crate::compat::webdav::mounts::EntryHome;
 use crate::compat::webdav::properties::{NEXTCLOUD, OWNCLOUD, name_text};
 use crate::compat::webdav::{DavRequest, DavResource, entries, forbidden, not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
@@ -28,97 +32,114 @@ use crate::operations::download::{self, CACHE_REVALIDATE};
 
 const PAGE: usize = 200;
 
+/// The trash of the user's own drive, or of a space.
+#[derive(Clone)]
+struct Trash {
+    drive: DriveService,
+    /// The owner, or an editor who acts as the owner.
+    actor: Actor,
+    home: EntryHome,
+    previews: ThumbnailSupport,
+}
+
 pub async fn handle(request: &DavRequest<'_>, names: &[String], body: Body) -> Result<Response> {
     let drive = request.drive;
-    let actor = &request.actor;
     let method = request.head.method.as_str();
-    let item = match (names, method) {
+    let (name, below) = match (names, method) {
         ([], "PROPFIND") => {
-            return listing::propfind_response(request, body, Row::folder(String::new()), rows(request)).await;
+            let mut all = vec![rows(Trash::open(request).await?)];
+            for space in request.mounts.all().await?.into_iter().filter(|mount| mount.is_space() && mount.may_write()) {
+                all.push(rows(Trash::open(&request.within(Some(space))).await?));
+            }
+            let all = stream::iter(all).flatten().boxed();
+            return listing::propfind_response(request, body, Row::folder(String::new()), all).await;
         }
         ([], "DELETE") => {
-            return Ok(drive.empty_trash(actor).await.map(|()| StatusCode::NO_CONTENT.into_response())?);
+            return Ok(drive.empty_trash(&request.actor).await.map(|()| StatusCode::NO_CONTENT.into_response())?);
         }
         ([], _) => return Err(not_allowed("the trash takes PROPFIND and DELETE")),
-        ([name], _) => item(request, name).await?,
-        (_, "MOVE" | "DELETE") => {
+        ([_, _, ..], "MOVE" | "DELETE") => {
             return Err(not_implemented("a deleted folder is restored or purged only as a whole"));
         }
-        ([name, below @ ..], _) => {
-            let path = below.iter().map(|name| name::entry_name(name).ok()).collect::<Option<_>>();
-            drive.inside_trashed(actor, item(request, name).await?, path.ok_or_else(not_in_trash)?).await?
-        }
+        ([name, below @ ..], _) => (name, below),
     };
+    let number = name.rsplit_once(".d").and_then(|(_, number)| number.parse::<u64>().ok()).ok_or_else(not_in_trash)?;
+    let (mount, EntryId(seq)) = request.mounts.resolve_file_id(number).await?;
+    let request = &request.within(mount);
+    let trash = Trash::open(request).await?;
+    let found = drive.trash(&trash.actor, Some(seq.saturating_add(1)), 1).await?.pop();
+    let mut item = found.filter(|item| trash.name_of(item) == *name).ok_or_else(not_in_trash)?;
+    if !below.is_empty() {
+        let path = below.iter().map(|name| name::entry_name(name).ok()).collect::<Option<_>>();
+        item = drive.inside_trashed(&trash.actor, item, path.ok_or_else(not_in_trash)?).await?;
+    }
     if ["MOVE", "DELETE"].contains(&method) {
         request.check_unmodified(item.trashed_ms)?;
     }
     match method {
         "PROPFIND" => {
-            listing::propfind_response(
-                request,
-                body,
-                row(String::new(), &item, request.previews()),
-                rows_inside(request, item.clone()),
-            )
-            .await
+            let own = row(String::new(), &item, &trash);
+            listing::propfind_response(request, body, own, rows_inside(trash, item)).await
         }
-        "GET" | "HEAD" => get(request, &item).await,
+        "GET" | "HEAD" => get(&trash, &item).await,
         "MOVE" => restore(request, &item).await,
-        "DELETE" => Ok(drive.purge(actor, item.seq).await.map(|()| StatusCode::NO_CONTENT.into_response())?),
+        "DELETE" => {
+            let manager = drive.as_owner_of_space(&request.actor, MemberRole::Manager).await?;
+            Ok(drive.purge(&manager, item.seq).await.map(|()| StatusCode::NO_CONTENT.into_response())?)
+        }
         _ => Err(not_allowed("an item of the trash takes PROPFIND, GET, MOVE and DELETE")),
     }
 }
 
-fn name_of(item: &TrashRecord) -> String {
-    format!("{}.d{}", item.name.name, item.seq)
+impl Trash {
+    async fn open(request: &DavRequest<'_>) -> Result<Self> {
+        let actor = request.drive.as_owner_of_space(&request.actor, MemberRole::Editor).await?;
+        Ok(Self { drive: request.drive.clone(), actor, home: request.home(), previews: request.previews() })
+    }
+
+    fn name_of(&self, item: &TrashRecord) -> String {
+        format!("{}.d{}", item.name.name, self.home.qualified(item.seq))
+    }
 }
 
 fn not_in_trash() -> DriveError {
     DriveError::not_found("this is not in the trash")
 }
 
-async fn item(request: &DavRequest<'_>, name: &str) -> Result<TrashRecord> {
-    let seq = name.rsplit_once(".d").and_then(|(_, seq)| seq.parse::<u64>().ok()).ok_or_else(not_in_trash)?;
-    let found = request.drive.trash(&request.actor, Some(seq.saturating_add(1)), 1).await?.pop();
-    found.filter(|item| name_of(item) == name).ok_or_else(not_in_trash)
-}
-
-fn rows(request: &DavRequest<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
-    let start = (request.drive.clone(), request.actor.clone(), None);
-    let previews = request.previews();
-    let pages = stream::try_unfold(start, move |(drive, actor, before)| async move {
-        let items = drive.trash(&actor, before, PAGE).await?;
+fn rows(trash: Trash) -> BoxStream<'static, onggi_services::Result<Row>> {
+    let pages = stream::try_unfold((trash, None), |(trash, before)| async move {
+        let items = trash.drive.trash(&trash.actor, before, PAGE).await?;
         let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
-        let rows = items.iter().filter(|item| !item.purging).map(|item| row(name_of(item), item, previews)).collect();
-        Ok(Some((listing::row_stream(rows), (drive, actor, Some(last)))))
+        let rows =
+            items.iter().filter(|item| !item.purging).map(|item| row(trash.name_of(item), item, &trash)).collect();
+        Ok(Some((listing::row_stream(rows), (trash, Some(last)))))
     });
     pages.try_flatten().boxed()
 }
 
-fn rows_inside(request: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
-    let first = item.entry.is_folder().then(|| (request.drive.clone(), request.actor.clone(), item, None));
-    let previews = request.previews();
-    let pages = stream::try_unfold(first, move |next| async move {
-        let Some((drive, actor, item, after)) = next else { return Ok::<_, Error>(None) };
-        let page = drive.trashed_children(&actor, &item, after).await?;
+fn rows_inside(trash: Trash, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
+    let first = if item.entry.is_folder() { Some((trash, item, None)) } else { None };
+    let pages = stream::try_unfold(first, |next| async move {
+        let Some((trash, item, after)) = next else { return Ok::<_, Error>(None) };
+        let page = trash.drive.trashed_children(&trash.actor, &item, after).await?;
         let inside = |Walked { path: name, record }| {
             let path = format!("{}/{name}", item.path);
             let own_name = EntryName { key: name::folded(&name), name: name.clone() };
             row(
                 name,
                 &TrashRecord { parent: item.entry.id, name: own_name, path, entry: record, ..item.clone() },
-                previews,
+                &trash,
             )
         };
         let rows = page.entries.into_iter().map(inside).collect();
-        Ok(Some((listing::row_stream(rows), page.next.map(|after| (drive, actor, item, Some(after))))))
+        Ok(Some((listing::row_stream(rows), page.next.map(|after| (trash, item, Some(after))))))
     });
     pages.try_flatten().boxed()
 }
 
-fn row(name: String, item: &TrashRecord, previews: ThumbnailSupport) -> Row {
+fn row(name: String, item: &TrashRecord, trash: &Trash) -> Row {
     let own_name = name_text(&item.name.name);
-    let original_location = name_text(item.path.trim_start_matches('/'));
+    let original_location = name_text(trash.home.dav_path(&item.path).trim_start_matches('/'));
     let row = match &item.entry.kind {
         EntryKind::Folder(folder) => Row::folder(name).with(OWNCLOUD, "size", folder.totals.bytes),
         EntryKind::File(file) => {
@@ -127,23 +148,23 @@ fn row(name: String, item: &TrashRecord, previews: ThumbnailSupport) -> Row {
             row.with(DAV, "getcontenttype", escaped(media_type)).with(
                 NEXTCLOUD,
                 "has-preview",
-                previews.supports(media_type, file.head.bytes),
+                trash.previews.supports(media_type, file.head.bytes),
             )
         }
     };
     row.with(DAV, "getlastmodified", http_date(item.trashed_ms))
         .with(DAV, "displayname", &own_name)
-        .with(OWNCLOUD, "fileid", item.entry.id.0)
+        .with(OWNCLOUD, "fileid", trash.home.qualified(item.entry.id.0))
         .with(NEXTCLOUD, "trashbin-filename", own_name)
         .with(NEXTCLOUD, "trashbin-title", &original_location)
         .with(NEXTCLOUD, "trashbin-original-location", original_location)
         .with(NEXTCLOUD, "trashbin-deletion-time", item.trashed_ms / 1000)
 }
 
-async fn get(request: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
+async fn get(trash: &Trash, item: &TrashRecord) -> Result<Response> {
     let file =
         PinnedFile::from_record(&item.entry).ok_or_else(|| not_allowed("a deleted folder is listed with PROPFIND"))?;
-    let mut response = Response::new(Body::from_stream(request.drive.read_pinned_file(&request.actor, file).await?));
+    let mut response = Response::new(Body::from_stream(trash.drive.read_pinned_file(&trash.actor, file).await?));
     download::add_security_headers(&mut response, &item.name.name, None);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, file.bytes.into());

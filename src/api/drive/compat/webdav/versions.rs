@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use onggi_cluster::metadata::tree::RevisionRecord;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{MemberRole, RevisionRecord};
 use onggi_formats::http::timestamp::http_date;
 use onggi_services::drive::name;
 use onggi_services::drive::revisions::Revisions;
@@ -70,6 +70,7 @@ pub async fn handle(request: &DavRequest<'_>, file: &str, version: Option<&str>,
         "MOVE" => Err(forbidden("a version can only be moved to `restore`")),
         "DELETE" if revision.rev == known_file.head.rev => Err(forbidden("the current version cannot be deleted")),
         "DELETE" => {
+            let actor = &drive.as_owner_of_space(actor, MemberRole::Manager).await?;
             Ok(drive.remove_revision(actor, id, revision.rev).await.map(|_| StatusCode::NO_CONTENT.into_response())?)
         }
         _ => Err(not_allowed("a version takes PROPFIND, GET, MOVE and DELETE")),

@@ -76,7 +76,8 @@ impl Office {
         let to = TransferSide::open(&service.drive, owners.remove(&job.to), run_of(&job)).await.unwrap().unwrap();
         let copy = service.begin_copy(&mut job, &from, &to).await.unwrap();
         if is_linked {
-            let mirror = Mirror { from, to, folder: job.folder, copy };
+            let mirror =
+                Mirror { from, to, folder: job.folder, copy, revisions: Revisions::All, replaces_changed_files: false };
             assert!(Box::pin(service.copy_and_link(&mut job, &mirror)).await.unwrap());
         } else {
             from.step(TransferStep::Depart { folder: job.folder }).await.unwrap();

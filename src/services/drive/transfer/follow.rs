@@ -1,0 +1,77 @@
+//! Finds where an entry went when its folder was given away, so that a sync client can continue there
+//! (docs/internals/transfer.md).
+//!
+//! Invariant: the result gives no access. The caller must check that the user may see the entry at its new place.
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account;
+use onggi_cluster::metadata::key::TreeSpace;
+use onggi_cluster::metadata::transfer::{self, TransferEnd, TransferRecord, TransferState};
+use onggi_cluster::metadata::tree;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::view::MetadataView;
+
+use crate::drive::name;
+use crate::drive::transfer::mirror::names_below;
+use crate::drive::transfer::{TransferService, actor_of};
+use crate::error::Result;
+
+/// The most transfers in a row that are followed.
+const HOPS_MAX: usize = 8;
+
+impl TransferService {
+    /// Returns the present owner and id of an entry that has left the drive of `owner` by a transfer.
+    pub async fn follow(&self, mut owner: UserId, mut entry: EntryId) -> Result<Option<(UserId, EntryId)>> {
+        let mut jobs = self.drive.metadata.read_system(transfer::transfers).await?;
+        // A transfer ends a moment after its source has gone to the trash.
+        jobs.retain(|job| matches!(job.state, TransferState::Switching | TransferState::Ended(TransferEnd::Done)));
+        let mut followed = None;
+        for _ in 0..HOPS_MAX {
+            let mut next = None;
+            for job in jobs.iter().rev() {
+                if job.from == owner && next.is_none() {
+                    next = self.copy_of(job, entry).await?.map(|copy| (job.to, copy));
+                }
+            }
+            let Some(next) = next else { break };
+            (owner, entry) = next;
+            followed = Some(next);
+        }
+        Ok(followed)
+    }
+
+    /// Returns the copy of an entry that has left with this transfer, and has not been restored since.
+    async fn copy_of(&self, job: &TransferRecord, entry: EntryId) -> Result<Option<EntryId>> {
+        let Some(copy) = job.copy else { return Ok(None) };
+        let folder = job.folder;
+        let names = self.read_drive_of(job.from, move |view, tree| {
+            let is_live = tree::query::find(view, tree, &At::Entry(entry))?.is_some();
+            if is_live { Ok(None) } else { names_below(view, tree, folder, entry) }
+        });
+        // After the giver was deleted, only the folder itself is known.
+        let Some(names) = names.await?.unwrap_or_else(|| (entry == folder).then(Vec::new)) else { return Ok(None) };
+        let found = self.read_drive_of(job.to, move |view, tree| {
+            let mut entry = copy;
+            for stored_name in &names {
+                let Some(child) = tree::query::occupant(view, tree, entry, &name::folded(stored_name))? else {
+                    return Ok(None);
+                };
+                entry = child;
+            }
+            Ok(Some(entry))
+        });
+        // The recipient may have passed the folder on, and been deleted.
+        Ok(found.await?.unwrap_or_else(|| (entry == folder).then_some(copy)))
+    }
+
+    /// Reads a user's drive. Returns `None` if the user or the drive was deleted.
+    async fn read_drive_of<T, Q>(&self, user: UserId, query: Q) -> Result<Option<T>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Send + Sync + 'static,
+    {
+        let found = self.drive.metadata.read_system(move |view| account::query::user(view, user)).await?;
+        let Some(found) = found else { return Ok(None) };
+        self.drive.read_existing(&actor_of(found), query).await
+    }
+}
