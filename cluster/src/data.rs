@@ -76,7 +76,7 @@ pub(crate) use repair::holdings::BlobAvailability;
 pub use repair::recoder::FinishRecoding;
 pub use repair::volume_sync::JoinPlacement;
 pub use replica_map::{Distance, FailureDomains, ReplicaMap, ReplicaMapWatch, ReplicaSet};
-pub use tiers::{BlobCopy, TierContext, TierScan};
+pub use tiers::{BlobCopy, TierContext, TierOptions, TierScan};
 pub use write::BlobWriter;
 pub(crate) use write::volume_choice::choose as choose_volume;
 

@@ -23,6 +23,7 @@ mod nine_machines;
 mod node;
 mod node_logs;
 mod outages;
+pub(crate) mod planted;
 mod scale;
 mod seeded_random;
 mod tiers;
@@ -110,6 +111,7 @@ struct Scenario {
     code: Code,
     allowed: AllowedFaults,
     fault_time: Duration,
+    planted: Option<planted::Fault>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -142,6 +144,7 @@ impl Scenario {
             code: Code::Auto,
             allowed,
             fault_time,
+            planted: None,
         };
         if let Some(topology) = topology_of(seed) {
             return Self {
@@ -235,6 +238,7 @@ fn run(seed: u64, scenario: Scenario) -> Ending {
 
 async fn simulate(seed: u64, scenario: Scenario, shown: &Mutex<Option<World>>) -> Ending {
     let _journal = node_logs::begin();
+    planted::plant(scenario.planted);
     let world = World::bootstrap(seed, scenario).await;
     *shown.lock() = Some(world.clone());
     let records = Records::new();

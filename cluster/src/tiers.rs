@@ -1,6 +1,8 @@
 //! What an operator asks of tiers: their state, whether the cluster can give a location, and whether a tier is empty
 //! (docs/internals/tiers.md). The services commit the changes, and `data` moves the bytes.
 
+mod watch;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +17,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
+use crate::metadata::tier::dependents::{DependentBucket, Dependents};
 use crate::metadata::tier::usage;
 use crate::metadata::tier::{self, TierDisks, TierId, TierLocation, TierRecord, TiersRecord};
 use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
 use crate::placement::{replica_map, volumes};
+
+pub use watch::TierGauges;
 
 /// How long the status of the cluster waits for a figure, and how long the list of tiers does.
 const STATUS_WAIT: Duration = Duration::from_secs(3);
@@ -43,9 +48,30 @@ pub struct TierStatus {
     pub blobs: Option<u64>,
     /// The stored bytes, without copies and parity. `None` if they are not known at the moment.
     pub bytes: Option<u64>,
+    /// The versions whose bytes lie in the tier, and their plain size. `None` if a group does not answer.
+    pub objects: Option<u64>,
+    pub object_bytes: Option<u64>,
+    /// The buckets with the most bytes in the tier, the largest first.
+    pub buckets: Vec<DependentBucket>,
+    /// The versions that wait to move into the tier or out of it. Each group counts only up to a limit.
+    pub waiting: Option<u64>,
+    /// Whether nothing is deleted because this cluster is a copy, or a copy has used the tier.
+    pub needs_claim: bool,
     /// Whether the remote answers. For a local tier, whether it has volumes that take blobs.
     pub is_reachable: bool,
     pub problem: Option<String>,
+}
+
+impl TierStatus {
+    fn set_dependents(&mut self, all: &Dependents) {
+        let TierRecord { id, class, .. } = self.tier;
+        let total = all.totals.get(id);
+        self.objects = Some(total.versions);
+        self.object_bytes = Some(total.bytes);
+        self.buckets = all.buckets.iter().filter(|bucket| bucket.count.tier == id).cloned().collect();
+        let waiting = all.waiting.iter().filter(|moves| moves.route.class == class || moves.route.target == class);
+        self.waiting = Some(waiting.map(|moves| moves.versions).sum());
+    }
 }
 
 /// The figures that the status got last.
@@ -61,11 +87,12 @@ pub struct Tiers {
     metadata: MetadataClient,
     data: DataClient,
     kept: Arc<Mutex<Option<Kept>>>,
+    gauges: Arc<Mutex<Vec<TierGauges>>>,
 }
 
 impl Tiers {
     pub fn new(metadata: MetadataClient, data: DataClient) -> Self {
-        Self { metadata, data, kept: Arc::default() }
+        Self { metadata, data, kept: Arc::default(), gauges: Arc::default() }
     }
 
     pub async fn current(&self) -> Result<TiersRecord> {
@@ -98,12 +125,19 @@ impl Tiers {
     }
 
     async fn measure(&self, tiers: &TiersRecord, wait: Duration) -> Vec<TierStatus> {
+        if tiers.tiers.is_empty() {
+            return Vec::new();
+        }
         let blobs = self.data.remote_blobs();
         let has_remotes = tiers.tiers.iter().any(|tier| tier.remote().is_some());
         let usage = async { if has_remotes { timeout(wait, blobs.context().usage()).await.ok()?.ok() } else { None } };
         let each: Vec<_> = tiers.tiers.iter().map(|tier| self.measure_tier(tier, wait)).collect();
-        let (usage, damaged, mut statuses) =
-            futures::join!(usage, timeout(wait, blobs.damaged_counts()), join_all(each));
+        let dependents = timeout(wait, blobs.context().dependents());
+        let (usage, dependents, damaged, mut statuses) =
+            futures::join!(usage, dependents, timeout(wait, blobs.damaged_counts()), join_all(each));
+        if let Ok(Ok(dependents)) = dependents {
+            statuses.iter_mut().for_each(|status| status.set_dependents(&dependents));
+        }
         let damaged = damaged.unwrap_or_default();
         for status in statuses.iter_mut().filter(|status| status.tier.remote().is_some()) {
             let usage = usage.as_ref().map(|usage| usage.get(status.tier.id));
@@ -126,6 +160,11 @@ impl Tiers {
             prefix: None,
             blobs: None,
             bytes: None,
+            objects: None,
+            object_bytes: None,
+            buckets: Vec::new(),
+            waiting: None,
+            needs_claim: false,
             is_reachable: false,
             problem: None,
         };
@@ -154,7 +193,9 @@ impl Tiers {
         if remote.is_read_only {
             status.problem = Some("the remote is read-only, so no blob is written or deleted there".to_owned());
         }
-        self.data.remote_blobs().check_sole_user(&status.tier).await
+        let checked = self.data.remote_blobs().check_sole_user(&status.tier).await;
+        status.needs_claim = checked.as_ref().is_err_and(|error| error.kind() == ErrorKind::Conflict);
+        checked.map(drop)
     }
 
     async fn measure_local(&self, status: &mut TierStatus, data_shards: u16) -> Result<()> {
@@ -195,13 +236,13 @@ impl Tiers {
         Box::pin(self.data.tier_sweeper().scan(tier))
     }
 
-    /// Lets this cluster delete from a remote tier again, after a copy of it has used the tier.
+    /// Declares that no other copy of this cluster will run, so that it deletes from a remote tier without delay.
     pub fn claim<'a>(&'a self, tier: &'a TierRecord) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.data.remote_blobs().claim(tier))
     }
 
     pub async fn marks(&self, tier: TierId) -> Result<Vec<u64>> {
-        self.data.remote_blobs().context().marks(tier).await
+        Ok(self.data.remote_blobs().context().marks(tier).await?.marks)
     }
 
     /// Tries to delete the marks of a remote tier that was removed. They are empty objects, so a failure is only logged.
@@ -234,6 +275,11 @@ impl Tiers {
             // A copy that may still be committed has its object on the remote.
             match self.scan(tier).await {
                 Ok(scan) if scan.blobs == 0 => Ok(()),
+                Ok(scan) if scan.delayed > 0 => conflict(format!(
+                    "blobs stay on the remote for `storage.tier_delete_delay` after a start ({}): wait, or, if no other \
+                     copy of this store will ever run again, run `onggi admin tier claim {class}`",
+                    scan.delayed
+                )),
                 Ok(scan) => {
                     conflict(format!("blobs are not deleted from the remote yet ({}): try again later", scan.blobs))
                 }

@@ -8,6 +8,9 @@ use onggi_cli_support::output;
 use onggi_formats::percent::segment;
 use onggi_formats::text::counted;
 
+/// The most buckets that the status names for a tier.
+const BUCKETS_IN_STATUS: usize = 3;
+
 #[derive(Debug, Subcommand)]
 pub enum TierCommand {
     /// Put a storage class on some of the cluster's disks, or give it its own erasure code
@@ -34,7 +37,7 @@ pub enum TierCommand {
     },
     /// Delete the orphans of a remote tier now
     Scan { class: String },
-    /// Delete from a remote tier again, once the copy of this store that has used it is gone for good
+    /// Declare that no other copy of this store will ever run again, so that it deletes from a remote tier at once
     Claim { class: String },
 }
 
@@ -65,7 +68,7 @@ pub async fn run(client: &AdminClient, command: TierCommand, json: bool) -> Resu
         }
         TierCommand::Claim { class } => {
             let _tier: TierInfo = client.post(&format!("{}/claim", path(&class)), &()).await?;
-            output::done(json, &format!("this store deletes from the tier of {class} again"))
+            output::done(json, &format!("this store now deletes whatever it does not need from the tier of {class}"))
         }
         TierCommand::Scan { class } => {
             let scan: TierScan = client.post(&format!("{}/scan", path(&class)), &()).await?;
@@ -74,6 +77,7 @@ pub async fn run(client: &AdminClient, command: TierCommand, json: bool) -> Resu
             }
             println!("blobs      {}", scan.blobs);
             println!("orphans    {} deleted, {} left for a scan in a minute", scan.deleted, scan.waiting);
+            println!("           {} delayed after the start, {} refused by the remote", scan.delayed, scan.refused);
             println!("strangers  {}", scan.strangers);
             Ok(())
         }
@@ -100,13 +104,27 @@ fn path(class: &str) -> String {
 }
 
 fn print_tiers(tiers: &[TierInfo]) {
-    let row = |tier: &TierInfo| {
-        let blobs = tier.blobs.map_or_else(|| "-".to_owned(), |blobs| blobs.to_string());
-        let bytes = tier.bytes.map_or_else(|| "-".to_owned(), output::bytes);
-        vec![tier.class.clone(), location_text(tier), state(tier).to_owned(), blobs, bytes]
-    };
-    let rows: Vec<_> = tiers.iter().map(row).collect();
-    print!("{}", output::table(&["CLASS", "LOCATION", "STATE", "BLOBS", "STORED"], &rows));
+    let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+    let bytes = |bytes: Option<u64>| bytes.map_or_else(|| "-".to_owned(), output::bytes);
+    let mut rows = Vec::new();
+    let mut buckets = Vec::new();
+    for tier in tiers {
+        let mut row = vec![tier.class.clone(), location_text(tier), state(tier).to_owned()];
+        row.extend([number(tier.objects), bytes(tier.object_bytes), bytes(tier.bytes), number(tier.waiting)]);
+        rows.push(row);
+        for used in &tier.buckets {
+            buckets.push(vec![
+                tier.class.clone(),
+                used.bucket.clone(),
+                used.objects.to_string(),
+                output::bytes(used.bytes),
+            ]);
+        }
+    }
+    print!("{}", output::table(&["CLASS", "LOCATION", "STATE", "OBJECTS", "SIZE", "STORED", "WAITING"], &rows));
+    if !buckets.is_empty() {
+        print!("\n{}", output::table(&["CLASS", "BUCKET", "OBJECTS", "SIZE"], &buckets));
+    }
     for tier in tiers {
         if let Some(problem) = &tier.problem {
             println!("\n{}: {problem}", tier.class);
@@ -117,8 +135,16 @@ fn print_tiers(tiers: &[TierInfo]) {
 /// Returns the line about a tier in the status.
 pub fn describe(tier: &TierInfo) -> String {
     let mut facts = vec![state(tier).to_owned()];
-    facts.extend(tier.blobs.map(|blobs| counted(blobs, "blob", "blobs")));
-    facts.extend(tier.bytes.map(output::bytes));
+    facts.extend(tier.objects.map(|objects| counted(objects, "object", "objects")));
+    facts.extend(tier.object_bytes.map(output::bytes));
+    let mut names: Vec<&str> = tier.buckets.iter().take(BUCKETS_IN_STATUS).map(|used| used.bucket.as_str()).collect();
+    if tier.buckets.len() > BUCKETS_IN_STATUS {
+        names.push("others");
+    }
+    if !names.is_empty() {
+        facts.push(format!("from {}", names.join(" and ")));
+    }
+    facts.extend(tier.waiting.filter(|waiting| *waiting > 0).map(|waiting| format!("{waiting} waiting to move")));
     format!("{} on {}: {}", tier.class, location_text(tier), facts.join(", "))
 }
 

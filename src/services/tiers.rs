@@ -1,5 +1,6 @@
 //! Sets, drains and removes the tiers of storage classes (docs/internals/tiers.md). Only admins reach this service.
 
+use futures::future::BoxFuture;
 use onggi_cluster::id::ClusterId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::remote::remote_by_name;
@@ -13,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
 pub use onggi_cluster::data::TierScan;
-pub use onggi_cluster::tiers::TierStatus;
+pub use onggi_cluster::tiers::{TierGauges, TierStatus};
 
 /// Where an admin wants a class to lie.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,16 @@ impl TierService {
     /// Like `list`, but needs no quorum, and may be some seconds old.
     pub async fn status(&self) -> Vec<TierStatus> {
         self.tiers.status().await
+    }
+
+    /// Returns the figures that `watch` has got last.
+    pub fn gauges(&self) -> Vec<TierGauges> {
+        self.tiers.gauges()
+    }
+
+    /// Looks at the tiers regularly, until it is dropped.
+    pub fn watch(self) -> BoxFuture<'static, ()> {
+        self.tiers.watch()
     }
 
     /// Returns all tiers without calling their remotes.
@@ -120,7 +131,7 @@ impl TierService {
         Ok(self.tiers.scan(&self.remote_tier(class).await?).await?)
     }
 
-    /// Lets this cluster delete from a remote tier again, after a copy of it has used the tier.
+    /// Declares that no other copy of this cluster will run, so that it deletes from a remote tier without delay.
     pub async fn claim(&self, class: StorageClass) -> Result<()> {
         Ok(self.tiers.claim(&self.remote_tier(class).await?).await?)
     }

@@ -189,6 +189,10 @@ impl Store {
         if let Content::Blob { blob, .. } = content {
             *blob = blob.without_volume();
         }
+        // A backup has no tiers.
+        if let ReferencingRecord::Version(version) = &mut naming {
+            version.forget_tier();
+        }
         row.value = naming.to_bytes_at(Level::NEWEST);
         row
     }

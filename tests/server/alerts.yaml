@@ -150,6 +150,40 @@ tests:
             exp_annotations: { summary: "mail has waited for more than 15 minutes: `onggi admin mail status` says why" }
       - { eval_time: 52m, alertname: OnggiMailStuck }
 
+  - name: a tier is down, and then has lost data, is shared and is stuck
+    interval: 1m
+    input_series:
+      - { series: 'onggi_tier_unreachable{instance="n1", class="COLD"}', values: "1x2 0x2 1x10 0x5" }
+      - { series: 'onggi_tier_unreachable{instance="n2", class="COLD"}', values: "0x22" }
+      - { series: 'onggi_tier_damaged_blobs{instance="n2", class="COLD"}', values: "0x10 3x10" }
+      - { series: 'onggi_tier_needs_claim{instance="n1", class="COLD"}', values: "0x10 1x10" }
+      - { series: 'onggi_tier_stalled_seconds{instance="n1", class="COLD"}', values: "3000+60x20" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: OnggiTierUnreachable }
+      - { eval_time: 5m, alertname: OnggiTierDataLost }
+      - { eval_time: 5m, alertname: OnggiTierShared }
+      - { eval_time: 5m, alertname: OnggiTierStuck }
+      - eval_time: 15m
+        alertname: OnggiTierUnreachable
+        exp_alerts:
+          - exp_labels: { severity: page, class: COLD }
+            exp_annotations: { summary: "the tier of COLD does not answer, so its objects cannot be read" }
+      - eval_time: 15m
+        alertname: OnggiTierDataLost
+        exp_alerts:
+          - exp_labels: { severity: page, class: COLD }
+            exp_annotations: { summary: "the tier of COLD has missing or damaged data: run `onggi admin lost list`" }
+      - eval_time: 15m
+        alertname: OnggiTierShared
+        exp_alerts:
+          - exp_labels: { severity: page, class: COLD }
+            exp_annotations: { summary: "the tier of COLD may be used by two copies of this store: see `onggi admin tier list`" }
+      - eval_time: 15m
+        alertname: OnggiTierStuck
+        exp_alerts:
+          - exp_labels: { severity: ticket, class: COLD }
+            exp_annotations: { summary: "the tier of COLD has moved nothing for an hour, or refuses deletes" }
+
   - name: a certificate ends, a clock is wrong, a node is not ready
     interval: 1m
     input_series:

@@ -132,7 +132,7 @@ async fn a_restored_copy_expires_but_is_not_given_up_for_blobs_that_the_tier_has
     store.restore("k", 1_000).await;
     store.wait_until_restored("k").await;
 
-    // A backup has both contents of a restored version.
+    // A backup has the local copy of a restored version.
     let folder = TempDir::new().unwrap();
     let backup = folder.path().join("backup");
     store.node.admin_ok(&["backup", "create", backup.to_str().unwrap()]);

@@ -13,7 +13,14 @@ use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, server};
 use crate::s3_client::{access_log, pattern};
 use crate::until::until;
 
-const FLAGS: [&str; 4] = ["--set", "remotes.allowed_networks=127.0.0.0/8", "--set", "storage.sweep_grace=2s"];
+const FLAGS: [&str; 6] = [
+    "--set",
+    "remotes.allowed_networks=127.0.0.0/8",
+    "--set",
+    "storage.sweep_grace=2s",
+    "--set",
+    "storage.tier_delete_delay=0s",
+];
 
 async fn put_cold(node: &Node, key: &str, body: &[u8], is_encrypted: bool) {
     let put = node.s3_client().put_object().bucket("kiln").key(key).storage_class(StorageClass::from("COLD"));
@@ -68,9 +75,9 @@ async fn a_backup_has_the_bytes_of_a_tier_and_its_restore_leaves_the_tier_alone(
     }
     wait_for_blobs(&node, 2);
     node.wait_until("the local bytes are gone", &["status"], |status| {
-        status["chunks"]["live_bytes"] == 0 && status["tiers"][0]["blobs"] == 2
+        status["chunks"]["live_bytes"] == 0 && status["tiers"][0]["objects"] == 2
     });
-    assert!(node.admin_ok(&["status"]).contains("COLD on remote far: ok, 2 blobs"));
+    assert!(node.admin_ok(&["status"]).contains("COLD on remote far: ok, 2 objects"));
     node.admin_ok(&["backup", "create", &path("backup")]);
 
     // The second backup reads nothing from the remote.

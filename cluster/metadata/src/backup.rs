@@ -186,7 +186,14 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
         }
         leave_out_external(row, level)?;
         match ReferencingRecord::read(&row.key, &row.value)? {
-            Some(ReferencingRecord::Version(version)) => clock = clock.max(version.version.clock()),
+            Some(ReferencingRecord::Version(mut version)) => {
+                clock = clock.max(version.version.clock());
+                // A backup has no tiers.
+                if version.tier().is_some() {
+                    version.forget_tier();
+                    row.value = format::Record::to_bytes_at(&version, level.max(Level(4)));
+                }
+            }
             Some(ReferencingRecord::Message(message)) => clock = clock.max(message.clock),
             _ => {}
         }

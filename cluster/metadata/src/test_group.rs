@@ -24,6 +24,7 @@ use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
 use crate::region::accounts::concerns_accounts;
 use crate::system_change::SystemChange;
+use crate::tier::dependents::{TierCount, TierCountsRecord};
 use crate::tree::tree_check::TreeRecords;
 use crate::upload::{ManifestRecord, PartRecord, UploadRecord};
 use crate::view::{MemoryView, MetadataView, Overlay, Visit, record};
@@ -172,6 +173,7 @@ impl TestGroup {
         found.check_places();
         found.check_queue();
         check_saving(&self.records);
+        check_tier_counts(&self.records);
         crate::object::external::tests::check_rows(&self.records);
 
         let freed: BTreeSet<BlobId> = self.freed.iter().copied().collect();
@@ -230,6 +232,22 @@ fn check_saving(records: &MemoryView) {
         }
     }
     assert_eq!(saving::saved_bytes(records, &[owner()]).unwrap(), by_blob.values().sum::<u64>(), "the saving");
+}
+
+fn check_tier_counts(records: &MemoryView) {
+    let mut kept = BTreeMap::<BucketSpace, TierCountsRecord>::new();
+    let mut counted = BTreeMap::<BucketSpace, TierCountsRecord>::new();
+    for (key, value) in records.iter() {
+        let Key::Bucket(space, table) = key::parse(key).unwrap() else { continue };
+        if table == BucketKey::TierCounts {
+            kept.insert(space, TierCountsRecord::from_bytes(value).unwrap());
+        } else if let Some(ReferencingRecord::Version(version)) = ReferencingRecord::read(key, value).unwrap()
+            && let (Some(tier), VersionKind::Object(object)) = (version.tier(), &version.kind)
+        {
+            counted.entry(space).or_default().add_count(TierCount { tier, versions: 1, bytes: object.bytes });
+        }
+    }
+    assert_eq!(kept, counted, "the versions in tiers");
 }
 
 /// Checks that the effects which a command declares match its writes. `view` is the state before the command.

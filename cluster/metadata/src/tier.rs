@@ -3,6 +3,8 @@
 //! Invariants: the number of a tier is never used again, and its location never changes. A remote tier is removed only
 //! after it has stopped taking blobs.
 
+pub mod dependents;
+pub mod marks;
 pub mod usage;
 
 use std::fmt::Write;
@@ -16,14 +18,12 @@ use crate::limits::TIERS;
 use crate::outcome::{Outcome, Refusal};
 use crate::remote::{self, RemoteId, RemoteUse};
 use crate::storage_class::StorageClass;
+use crate::tier::marks::{DiskFingerprint, TierMarksRecord};
 use crate::view::{MetadataView, record};
 use crate::volume;
 
 /// The volumes on disks have numbers up to this one. Each higher number stands for a remote tier, and has no record.
 pub const LAST_LOCAL_VOLUME: VolumeId = VolumeId(1 << 21);
-
-/// The most marks of a tier that are remembered. A late request may bring an older one back to the remote.
-const MARKS_MAX: usize = 64;
 
 /// The number of a tier, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Field)]
@@ -134,14 +134,6 @@ impl TierRecord {
     }
 }
 
-/// The random numbers that this cluster has left on the remote of a tier, oldest first. Any other mark there is from a
-/// copy of the cluster's disks.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
-#[record("tier marks record")]
-pub struct TierMarksRecord {
-    pub marks: Vec<u64>,
-}
-
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum TierChange {
     /// Creates the tier of a class, or ends its drain. Refused if the class has a tier in another location.
@@ -157,6 +149,11 @@ pub enum TierChange {
     CreateTierVolumes { tier: TierId, last: VolumeId, data_shards: u16, holders: Vec<Vec<NodeId>> },
     #[tag(4)]
     AddTierMark { tier: TierId, mark: u64 },
+    /// A voter of the system group reports the files and the machine that it runs on.
+    #[tag(5)]
+    NoteTierDisk { tier: TierId, node: NodeId, fingerprint: DiskFingerprint },
+    #[tag(6)]
+    ClaimTier { tier: TierId },
 }
 
 // ---- queries ----
@@ -165,9 +162,8 @@ pub fn tiers(view: &dyn MetadataView) -> Result<TiersRecord> {
     Ok(record(view, &SystemSpace.tiers())?.unwrap_or_default())
 }
 
-pub fn marks(view: &dyn MetadataView, tier: TierId) -> Result<Vec<u64>> {
-    let record: Option<TierMarksRecord> = record(view, &SystemSpace.tier_marks(tier.0))?;
-    Ok(record.unwrap_or_default().marks)
+pub fn marks(view: &dyn MetadataView, tier: TierId) -> Result<TierMarksRecord> {
+    Ok(record(view, &SystemSpace.tier_marks(tier.0))?.unwrap_or_default())
 }
 
 // ---- decisions ----
@@ -191,12 +187,14 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TierChange) -> Decision<Out
             draft.delete_if_present(SystemSpace.tier_marks(tier.id.0))?;
             all.tiers.retain(|other| other.id != tier.id);
         }
-        TierChange::AddTierMark { tier, mark } => {
-            before.by_id(*tier).ok_or(Refusal::NoSuchTier)?;
-            let mut marks = marks(draft.view(), *tier)?;
-            marks.push(*mark);
-            let marks = marks.split_off(marks.len().saturating_sub(MARKS_MAX));
-            draft.put(SystemSpace.tier_marks(tier.0), &TierMarksRecord { marks });
+        TierChange::AddTierMark { tier, mark } => change_marks(draft, *tier, |marks| marks.add_mark(*mark))?,
+        TierChange::NoteTierDisk { tier, node, fingerprint } => {
+            let voters = draft.voters;
+            change_marks(draft, *tier, |marks| marks.note_disk(*node, fingerprint, voters))?;
+        }
+        TierChange::ClaimTier { tier } => {
+            let time_ms = draft.time_ms;
+            change_marks(draft, *tier, |marks| marks.claim(time_ms))?;
         }
         TierChange::CreateTierVolumes { tier, last, data_shards, holders } => {
             let Some(TierLocation::Local { disks, .. }) = before.by_id(*tier).map(|tier| tier.location) else {
@@ -209,6 +207,14 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TierChange) -> Decision<Out
         draft.put(SystemSpace.tiers(), &TiersRecord { epoch: before.epoch + 1, ..all });
     }
     Ok(Outcome::Done)
+}
+
+fn change_marks(draft: &mut Draft<'_>, tier: TierId, change: impl FnOnce(&mut TierMarksRecord)) -> Decision<()> {
+    tiers(draft.view())?.by_id(tier).ok_or(Refusal::NoSuchTier)?;
+    let mut marks = marks(draft.view(), tier)?;
+    change(&mut marks);
+    draft.put(SystemSpace.tier_marks(tier.0), &marks);
+    Ok(())
 }
 
 fn set(draft: &mut Draft<'_>, all: &mut TiersRecord, class: StorageClass, location: TierLocation) -> Decision<()> {

@@ -11,8 +11,9 @@ use crate::id::{BlobId, BucketId, VersionId};
 use crate::object::command::NewContent;
 use crate::object::{Content, VersionRecord};
 use crate::storage_class::StorageClass;
+use crate::tier::TierId;
 
-/// The state of a version whose bytes are being moved, or that was restored.
+/// The state of a version whose bytes are being moved or lie in a tier, or that was restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct Tiering {
     /// Set while the bytes may not lie where the goal says. It changes whenever the version is queued, so that commands
@@ -21,6 +22,8 @@ pub struct Tiering {
     pub goal: TieringGoal,
     /// The content that a restored version had in its class. It has a reference of its own, but is not read.
     pub archived: Option<Content>,
+    /// The tier in which the last move has left the bytes or the archived content. It is only counted.
+    pub tier: Option<TierId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
@@ -67,6 +70,18 @@ impl VersionRecord {
 
     pub fn archived(&self) -> Option<&Content> {
         self.tiering.as_ref()?.archived.as_ref()
+    }
+
+    pub fn tier(&self) -> Option<TierId> {
+        self.tiering.as_ref()?.tier
+    }
+
+    /// Prepares the record for a bucket that does not count it in its tier.
+    pub fn forget_tier(&mut self) {
+        if let Some(tiering) = &mut self.tiering {
+            tiering.tier = None;
+        }
+        self.tiering.take_if(|tiering| **tiering == Tiering::default());
     }
 
     /// Returns the class in which the bytes belong at present.
@@ -141,6 +156,9 @@ pub enum MoveStep {
     /// Ends a restore that has expired. The version goes back to `verified` if that is still its archived content.
     #[tag(5)]
     ExpireRestore { key: String, version: VersionId, verified: Option<Content> },
+    /// Gives up a restored copy that is damaged. The version reads its archived content again, and stays queued.
+    #[tag(6)]
+    RevertToArchived { queued: QueuedVersion },
 }
 
 /// A version, with the ticket that it had when the job read it.
@@ -156,6 +174,7 @@ pub struct FinishedMove {
     pub queued: QueuedVersion,
     /// Whether the archived content of a restored version lies in its class. If not, it is released.
     pub keeps_archived: bool,
+    pub tier: Option<TierId>,
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use onggi_types::format::Level;
 use onggi_types::layout::{Code, SpreadBuckets, Tolerance};
 
 use crate::client::placement::LARGE_CLUSTER_HOSTS;
-use crate::data::{CompressionMode, Device, EncryptionOptions, ExternalSourceHandle, RepairOptions};
+use crate::data::{CompressionMode, Device, EncryptionOptions, ExternalSourceHandle, RepairOptions, TierOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::NodeId;
@@ -74,6 +74,7 @@ pub struct ClusterOptions {
     pub sweep_grace: Duration,
     /// Interval for comparing the chunk index with the references.
     pub sweep_interval: Duration,
+    pub tiers: TierOptions,
     /// How long a node is down before its replicas are created elsewhere. This must be longer than a machine takes to
     /// boot.
     pub gone_after: Duration,
@@ -122,6 +123,7 @@ impl Default for ClusterOptions {
             proposals_in_flight_max: 4096,
             sweep_grace: Duration::from_secs(60 * 60),
             sweep_interval: Duration::from_secs(6 * 60 * 60),
+            tiers: TierOptions::default(),
             gone_after: Duration::from_secs(10 * 60),
             mirror_after: Duration::from_secs(60),
             feed_hosts_min: LARGE_CLUSTER_HOSTS,

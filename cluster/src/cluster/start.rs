@@ -391,6 +391,7 @@ impl StartingCluster {
             level: level.clone(),
             states: Arc::new(CurrentGroupStates::new(&parts)),
             tiers: Arc::new(parts.clone()),
+            tier_options: options.tiers.clone(),
             queues,
             data: DataOptions {
                 inline_bytes_max: options.inline_bytes_max,

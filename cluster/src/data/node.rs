@@ -34,7 +34,7 @@ use crate::data::repair::recoder::{FinishRecoding, Recoder};
 use crate::data::repair::volume_lists::VolumeLists;
 use crate::data::repair::volume_sync::{JoinPlacement, VolumeSync, VolumeSyncParts};
 use crate::data::replica_map::ReplicaMapWatch;
-use crate::data::tiers::{RemoteBlobs, TierContext, TierSweeper, TierSweeperParts};
+use crate::data::tiers::{RemoteBlobs, TierContext, TierOptions, TierSweeper, TierSweeperParts};
 use crate::data::write::inbound::Inbound;
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
@@ -59,6 +59,7 @@ pub struct DataNodeOptions {
     pub level: FormatLevel,
     pub states: Arc<dyn GroupStates>,
     pub tiers: Arc<dyn TierContext>,
+    pub tier_options: TierOptions,
     /// The queues that `apply` fills.
     pub queues: BlobQueues,
     pub data: DataOptions,
@@ -157,6 +158,7 @@ impl DataNode {
             references: references.clone(),
             replicas: replicas.clone(),
             options: sweep,
+            tier_options: options.tier_options,
         });
         let client = DataClient {
             inner: Arc::new(DataClientParts {

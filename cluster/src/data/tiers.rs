@@ -5,6 +5,7 @@
 //! had arrived.
 
 mod blocks;
+mod delay;
 mod download;
 mod marks;
 mod remote_blobs;
@@ -29,12 +30,14 @@ use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::object::command::NewContent;
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::storage_class::StorageClass;
+use crate::metadata::tier::dependents::Dependents;
+use crate::metadata::tier::marks::TierMarksRecord;
 use crate::metadata::tier::usage::TierUsageRecord;
-use crate::metadata::tier::{TierId, TierRecord, TiersRecord};
+use crate::metadata::tier::{TierChange, TierId, TierRecord, TiersRecord};
 use crate::remote::{RemoteFuture, RemoteId, RemoteStore};
 
 pub(crate) use remote_blobs::RemoteBlobs;
-pub use sweep::TierScan;
+pub use sweep::{TierOptions, TierScan};
 pub(crate) use sweep::{TierSweeper, TierSweeperParts};
 
 /// A copy that takes longer fails. The sweep relies on that while a machine does not answer.
@@ -50,13 +53,22 @@ pub trait TierContext: Send + Sync + 'static {
     /// Returns what the groups count in each remote tier. It may be slightly out of date.
     fn usage(&self) -> BoxFuture<'_, Result<TierUsageRecord>>;
 
-    /// Returns the marks of a tier, with every one that was acknowledged before the call.
-    fn marks(&self, tier: TierId) -> BoxFuture<'_, Result<Vec<u64>>>;
+    /// Returns the buckets and versions in the tiers. It may be slightly out of date.
+    fn dependents(&self) -> BoxFuture<'_, Result<Dependents>>;
 
-    fn add_mark(&self, tier: TierId, mark: u64) -> BoxFuture<'_, Result<()>>;
+    /// Returns the marks of a tier, with every one that was acknowledged before the call.
+    fn marks(&self, tier: TierId) -> BoxFuture<'_, Result<TierMarksRecord>>;
+
+    fn commit(&self, change: TierChange) -> BoxFuture<'_, Result<()>>;
 
     /// Returns whether this node makes the regular scans and marks. Two nodes at once do no harm.
     fn is_scanner(&self) -> bool;
+
+    /// Returns this node if it is a voter of the system group.
+    fn system_voter(&self) -> Option<NodeId>;
+
+    /// Returns the latest that the current time can be.
+    fn latest_ms(&self) -> u64;
 
     fn removed_nodes(&self) -> BTreeSet<NodeId>;
 }

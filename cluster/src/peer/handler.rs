@@ -201,6 +201,7 @@ methods! {
     GONE_NODES = 65 Control,
     GROUP_SURVEY = 66 Control,
     GROUP_WORK = 67 Control,
+    GROUP_TIERS = 155 Bulk,
     DISK_SPACE = 68 Control,
     DISK_CONDITION = 90 Control,
     DISK_LATENCY = 96 Control,

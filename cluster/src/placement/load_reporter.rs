@@ -21,6 +21,7 @@ use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::tier::dependents::{Dependents, dependents};
 use crate::metadata::tier::usage::{self, TierUsageRecord};
 use crate::metadata::{object, spread};
 use crate::peer::{Caller, Handlers, Method, Payload};
@@ -79,6 +80,16 @@ impl LoadReporter {
 
     pub fn handlers(groups: &Arc<GroupSet>, placement: &PlacementView, handlers: Handlers) -> Handlers {
         let all = groups.clone();
+        let known = placement.clone();
+        let tiers = move |_from: Caller, payload: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            let groups = all.clone();
+            let placement = known.current();
+            Box::pin(async move {
+                let group = requested_group(&groups, &payload)?;
+                Ok(vec![local_dependents(&group, &placement).await?.to_bytes()])
+            })
+        };
+        let all = groups.clone();
         let placement = placement.clone();
         let survey = move |_from: Caller, payload: Bytes| -> BoxFuture<'static, Result<Payload>> {
             let groups = all.clone();
@@ -93,7 +104,7 @@ impl LoadReporter {
             let work = requested_group(&all, &payload).and_then(|group| local_work(&group));
             Box::pin(std::future::ready(work.map(|work| vec![work.to_bytes()])))
         };
-        handlers.with(Method::GROUP_SURVEY, survey).with(Method::GROUP_WORK, work)
+        handlers.with(Method::GROUP_SURVEY, survey).with(Method::GROUP_WORK, work).with(Method::GROUP_TIERS, tiers)
     }
 
     /// Returns a report about every group of owners, in the order of their owners.
@@ -141,6 +152,22 @@ impl LoadReporter {
             sum.add_all(&survey?.tiers);
         }
         Ok(sum)
+    }
+
+    /// Returns the buckets and versions that all groups have in tiers. It may be slightly out of date.
+    pub(crate) async fn tier_dependents(&self) -> Result<Dependents> {
+        let placement = self.parts.placement.current();
+        let each: Vec<_> =
+            placement.map.partitions().iter().map(|partition| self.dependents_in(partition.group)).collect();
+        let parts: Vec<Result<Dependents>> = stream::iter(each).buffer_unordered(SURVEYS_MAX).collect().await;
+        Ok(Dependents::join(parts.into_iter().collect::<Result<Vec<_>>>()?))
+    }
+
+    async fn dependents_in(&self, group: GroupId) -> Result<Dependents> {
+        match self.parts.groups.find(group) {
+            Some(replica) => local_dependents(&replica, &self.parts.placement.current()).await,
+            None => self.ask(group, Method::GROUP_TIERS).await,
+        }
     }
 
     /// Returns the work of the group's leader in the last minute.
@@ -215,11 +242,21 @@ fn local_work(group: &Group) -> Result<GroupOperations> {
     group.work().ok_or_else(not_leader)
 }
 
+fn known_range(group: &Group, placement: &Placement) -> Result<RangeRecord> {
+    let unknown = || Error::new(ErrorKind::Unavailable, format!("the range of group {} is not known", group.id().0));
+    surveyed_range(group.owners(), placement.map.range_of(group.id())).ok_or_else(unknown)
+}
+
+async fn local_dependents(group: &Group, placement: &Placement) -> Result<Dependents> {
+    let view = group.local_view()?;
+    let range = known_range(group, placement)?;
+    let count = move || -> Result<Dependents> { dependents(&view, &spread::keys_in(&view, range)?) };
+    blocking::run("count the versions in tiers", count).await
+}
+
 async fn local_survey(group: &Group, placement: &Placement) -> Result<Survey> {
     let view = group.local_view()?;
-    let Some(range) = surveyed_range(group.owners(), placement.map.range_of(group.id())) else {
-        return Err(Error::new(ErrorKind::Unavailable, format!("the range of group {} is not known", group.id().0)));
-    };
+    let range = known_range(group, placement)?;
     let measure = move || -> Result<(GroupLoad, u64, TierUsageRecord)> {
         let keys = spread::keys_in(&view, range)?;
         Ok((GroupLoad::measure(&view, &keys)?, object::saving::saved_bytes(&view, &keys)?, usage::usage(&view, &keys)?))

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::clock::SimulatedClock;
 use super::{Accident, Scenario};
 use crate::cluster::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
-use crate::data::{DataKey, EncryptionOptions, RepairOptions};
+use crate::data::{DataKey, EncryptionOptions, RepairOptions, TierOptions};
 use crate::error::Result;
 use crate::hosts::ThisHost;
 use crate::id::{ClusterId, NodeId};
@@ -218,6 +218,7 @@ pub async fn open(
         shard_bytes_min: SHARD_BYTES_MIN,
         sweep_grace: GRACE,
         sweep_interval: Duration::from_secs(5),
+        tiers: TierOptions { delete_delay: 3 * GRACE, fingerprint: None },
         repair: RepairOptions { pass_interval: Duration::from_secs(10), ..RepairOptions::default() },
         raft: RaftOptions {
             // Keep so few entries that a node needs a snapshot after being away for seconds.

@@ -66,6 +66,22 @@ const KOREAN: &[(&str, &str)] = &[
         "디렉터리가 일부 그룹을 숨기고 있어 그 구성원을 그대로 둡니다. `ldap.bind_dn`의 읽기 권한을 확인하세요.",
     ),
     ("OnggiAuditLost", "감사 로그의 일부 항목이 유실되었습니다. 이 장비의 로그에서 원인을 확인하세요."),
+    (
+        "OnggiTierUnreachable",
+        "티어의 원격 저장소가 응답하지 않아 그곳의 객체를 읽을 수 없습니다. `onggi admin tier list`로 원인을 확인하세요.",
+    ),
+    (
+        "OnggiTierDataLost",
+        "티어의 데이터가 없거나 손상되었습니다. `onggi admin lost list`에 나오는 객체를 백업에서 복원하세요.",
+    ),
+    (
+        "OnggiTierShared",
+        "이 저장소와 그 복사본이 같은 티어를 쓰고 있을 수 있어 티어에서 아무것도 삭제하지 않습니다. 다른 쪽을 다시 실행하지 않을 때에만 `onggi admin tier claim`을 실행하세요.",
+    ),
+    (
+        "OnggiTierStuck",
+        "객체가 1시간 넘게 티어로 오가지 못했거나 티어가 삭제를 거부합니다. `onggi admin tier list`와 로그에서 원인을 확인하세요.",
+    ),
     ("OnggiJobFailed", "최근 1시간 사이에 백그라운드 작업이 실패했습니다. 이 장비의 로그에서 원인을 확인하세요."),
     ("OnggiNodeDown", "이 장비가 응답하지 않습니다. 전원과 네트워크를 확인하고, Onggi가 멈췄다면 다시 시작하세요."),
 ];

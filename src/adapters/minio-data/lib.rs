@@ -40,6 +40,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod verification;
 mod version;
 mod walk;
 mod xl_json;
@@ -66,6 +67,7 @@ pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;
 pub use crate::stream::Stream;
 pub use crate::tier::{Tier, TierBucket, TierObject, TierReader};
+pub use crate::verification::{BlockSums, Verification};
 use crate::version::Verdict;
 pub use crate::version::{Encryption, Object, State, Version};
 use crate::walk::{Listed, Walk};

@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use md5::{Digest, Md5};
 use onggi_formats::key_pair::{KeyPair, Secret};
 use rmpv::Value;
 
@@ -100,24 +99,6 @@ impl OnTier {
             Ok(Some(block))
         })
     }
-}
-
-/// Returns the `bytes` of `stream`, but fails in place of the last block unless their MD5 is `etag`.
-pub fn with_md5_check(mut stream: Stream, mut bytes: u64, etag: String) -> Stream {
-    let mut md5 = Md5::new();
-    blocks(move || {
-        if bytes == 0 {
-            return Ok(None);
-        }
-        let mut block = vec![0; BLOCK_BYTES.min(bytes) as usize];
-        stream.read_exact(&mut block)?;
-        md5.update(&block);
-        let is_last = bytes <= BLOCK_BYTES;
-        let is_intact = !is_last || hex::encode(md5.clone().finalize()).eq_ignore_ascii_case(&etag);
-        ensure!(is_intact, "the bytes from its tier do not match its ETag");
-        bytes -= block.len() as u64;
-        Ok(Some(block))
-    })
 }
 
 impl TierObject {

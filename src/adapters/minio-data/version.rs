@@ -18,7 +18,8 @@ use crate::decoder::{Coding, Decoder, StoredPart};
 use crate::erasure::Shards;
 use crate::secrets::Secrets;
 use crate::stream::{Stream, blocks};
-use crate::tier::{OnTier, TierObject, with_md5_check};
+use crate::tier::{OnTier, TierObject};
+use crate::verification::{BlockSums, Verification, Verifier};
 
 pub const NULL: &str = "null";
 const INTERNAL: &str = "x-minio-internal-";
@@ -277,20 +278,36 @@ impl Object {
 
     /// Returns a stream of the bytes in `range`. The stream fails rather than return a byte whose checksum is wrong,
     /// and it fails if the data ends too early. It begins at the package or the indexed block that holds the range.
+    /// A version that has a `verification` is only checked at its end, and only if it is read in full.
     pub fn read(&self, range: Range<u64>) -> Stream {
-        let stream = self.stream(range.clone(), Piece::range, self.coding.clone());
-        match &self.tiered {
-            Some(tiered) if range == (0..tiered.bytes) && self.relies_on_etag() => {
-                with_md5_check(stream, tiered.bytes, self.etag.clone())
-            }
-            _ => stream,
+        let is_whole = self.tiered.as_ref().is_some_and(|tiered| range == (0..tiered.bytes));
+        match self.verifier() {
+            Some(verifier) if is_whole => verifier.check_at_end(self.decoded(range)),
+            _ => self.decoded(range),
         }
     }
 
-    /// Returns whether the ETag is the only checksum that the bytes have on a tier. A replica may have a foreign ETag.
-    fn relies_on_etag(&self) -> bool {
+    /// Returns the read that gives the checksums for `read_verified`, if the blocks have none of their own.
+    pub fn verification(&self) -> Option<Verification> {
+        Some(Verification::new(self.verifier()?, self.decoded(0..self.tiered.as_ref()?.bytes)))
+    }
+
+    pub fn read_verified(&self, range: Range<u64>, sums: BlockSums) -> Stream {
+        sums.read(range, |blocks| self.decoded(blocks))
+    }
+
+    /// Only plain bytes on a tier need a verifier. A replica may have the ETag of an encrypted original.
+    fn verifier(&self) -> Option<Verifier> {
         let is_plain = self.coding.as_ref().is_ok_and(|coding| coding.key.is_none() && !coding.is_compressed);
-        is_plain && self.is_etag_md5 && !self.is_replica
+        if !is_plain || self.tiered.is_none() {
+            return None;
+        }
+        let etag = if self.is_replica { None } else { Some(self.etag.as_str()) };
+        Verifier::new(etag, self.checksum.as_ref(), self.pieces.iter().map(|piece| piece.part.bytes).collect())
+    }
+
+    fn decoded(&self, range: Range<u64>) -> Stream {
+        self.stream(range, Piece::range, self.coding.clone())
     }
 
     /// Returns why not even the stored bytes can be read, if they cannot.

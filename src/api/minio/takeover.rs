@@ -22,6 +22,7 @@ pub mod removal;
 mod source;
 mod tiers;
 mod unverified;
+mod verified;
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};

@@ -18,18 +18,19 @@ use hyper::body::Incoming;
 use onggi_admin_wire::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
 use onggi_cli_support::https::{Broken, Refused, whole};
 use onggi_cli_support::store::{PAUSES_S, is_retryable};
-use onggi_metadata::backup::{LEVEL, ReferencedBlob};
+use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob};
 use onggi_metadata::contents;
 use onggi_metadata::key::{self, BucketKey, Key};
 use onggi_metadata::object::Content;
 use onggi_observability::recent::unix_ms;
+use onggi_types::format::Record;
 use parking_lot::Mutex;
 
 use crate::repository::{
     Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, external_bodies_in, pieces,
     unfetched_buckets_in,
 };
-use crate::{JOBS, Job};
+use crate::{JOBS, Job, archived};
 
 /// The most passes. A pass is repeated if a blob was freed before it was copied. Each pass is shorter than the last,
 /// since less is left to copy.
@@ -61,6 +62,8 @@ struct Stored {
     waiting_bodies: HashMap<String, u64>,
     /// Likewise, the buckets whose sources are not complete.
     unfetched_buckets: HashMap<String, Vec<String>>,
+    /// Whether a pack that this run has stored has a restored version.
+    has_restored_version: bool,
     /// Whether existing files are written again.
     is_full: bool,
 }
@@ -125,7 +128,7 @@ impl Job<'_> {
                     );
                     // The new backup must sort last by name, whatever the clock says.
                     time_ms = time_ms.max(last.time_ms + 1);
-                    let complete = last.users.into_iter().filter(|user| user.is_complete() && !is_full);
+                    let complete = last.users.into_iter().filter(|user| user.has_all_blobs() && !is_full);
                     known_packs.extend(complete.map(|user| (user.id, user.packs)));
                 }
             },
@@ -153,7 +156,7 @@ impl Job<'_> {
                 if is_last_pass {
                     break;
                 }
-                let complete = copied.drain(..).filter(UserPacks::is_complete);
+                let complete = copied.drain(..).filter(UserPacks::has_all_blobs);
                 known_packs.extend(complete.map(|user| (user.id, user.packs)));
             }
             for user in &copied {
@@ -169,6 +172,7 @@ impl Job<'_> {
                         is_space,
                         packs: Vec::new(),
                         lost: Vec::new(),
+                        archived: BTreeSet::new(),
                         waiting_bodies: 0,
                         unfetched_buckets: BTreeSet::new(),
                     });
@@ -198,7 +202,13 @@ impl Job<'_> {
                     stored.unfinished.get(pack).into_iter().flatten().map(|layout| (blob_name(layout), *layout)),
                 );
             }
-            blobs.retain(|name, _| !copied.contains(name));
+            let has_restored_version = stored.lock().has_restored_version;
+            let archived = if has_restored_version {
+                archived::unneeded_blobs(&self.repository, &packs, &unreadable).await?
+            } else {
+                BTreeSet::new()
+            };
+            blobs.retain(|name, _| !copied.contains(name) && !archived.contains(name));
             let failed = self.copy_blobs(&blobs, is_full).await?;
             // A blob that is still referenced after it could not be read was not freed, so it is lost.
             if failed.is_subset(&unreadable) {
@@ -214,6 +224,7 @@ impl Job<'_> {
                     is_space: owner.is_space,
                     packs,
                     lost,
+                    archived,
                     waiting_bodies,
                     unfetched_buckets,
                 });
@@ -264,6 +275,7 @@ impl Job<'_> {
                     }
                 }
                 let unfetched_buckets = unfetched_buckets_in(&records)?;
+                let has_restored_version = archived::has_restored_version(&Pack::from_bytes(&records)?.rows)?;
                 let bytes = records.len() + payloads.len();
                 let replace = stored.lock().is_full;
                 if self.repository.put_pack(&name, records, payloads, replace).await? {
@@ -273,6 +285,7 @@ impl Job<'_> {
                 stored.unfinished.insert(name.clone(), blobs.into_iter().map(|(layout, _)| layout).collect());
                 stored.waiting_bodies.insert(name.clone(), waiting_bodies);
                 stored.unfetched_buckets.insert(name.clone(), unfetched_buckets);
+                stored.has_restored_version |= has_restored_version;
                 stored.packs.insert(name.clone());
             }
             Ok(name)

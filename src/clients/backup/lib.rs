@@ -5,12 +5,13 @@
 #[macro_use]
 extern crate onggi_cli_support;
 
+mod archived;
 mod create;
 mod location;
 mod repository;
 mod restore;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
@@ -160,15 +161,16 @@ async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) ->
         }
         Ok(())
     };
-    let per_user = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..]));
-    for (user, packs, lost) in per_user.chain([("accounts", &snapshot.accounts, &[][..])]) {
+    let per_user = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..], &user.archived));
+    let none = BTreeSet::new();
+    for (user, packs, lost, archived) in per_user.chain([("accounts", &snapshot.accounts, &[][..], &none)]) {
         let mut seen = HashSet::new();
         for pack in packs {
             let files = repository.pack_files(pack).await;
             let is_intact = files.is_ok();
             record(user, files.map(|(records, payloads)| records.len() + payloads.len()))?;
             let mut blobs = if is_intact { repository.pack_blobs(pack).await? } else { Vec::new() };
-            blobs.retain(|(layout, _)| seen.insert(layout.blob));
+            blobs.retain(|(layout, _)| seen.insert(layout.blob) && !archived.contains(&repository::blob_name(layout)));
             let blob_pieces =
                 blobs.iter().flat_map(|(layout, key)| pieces(layout).map(move |piece| (layout, key, piece)));
             let verify =

@@ -62,6 +62,9 @@ pub struct UserPacks {
     pub packs: Vec<String>,
     /// Blobs that the cluster could not read.
     pub lost: Vec<String>,
+    /// Blobs of tiers that were not copied, because the backup has the restored copies of their versions.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub archived: BTreeSet<String>,
     /// The number of external bodies that were not copied into the cluster yet.
     #[serde(default)]
     pub waiting_bodies: u64,
@@ -74,6 +77,12 @@ impl UserPacks {
     /// Returns whether the backup has all bytes that the packs refer to, except the bodies that are left out.
     pub fn is_complete(&self) -> bool {
         self.lost.is_empty() && self.waiting_bodies == 0 && self.unfetched_buckets.is_empty()
+    }
+
+    /// Returns whether a later backup may skip these packs. It needs an archived blob once the restored copy has expired,
+    /// although the pack with its part may be the same.
+    pub fn has_all_blobs(&self) -> bool {
+        self.is_complete() && self.archived.is_empty()
     }
 }
 

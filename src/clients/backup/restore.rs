@@ -107,6 +107,9 @@ impl Job<'_> {
         let missing = stream::iter(&user.packs).map(|pack| self.missing(base, user, pack)).buffered(2);
         let missing = missing.map_ok(|blobs| stream::iter(blobs).map(Ok)).try_flatten();
         let put = async |(layout, key): (ReferencedBlob, Bytes)| {
+            if user.archived.contains(&blob_name(&layout)) {
+                return Ok(());
+            }
             let description = describe(&key);
             if user.lost.contains(&blob_name(&layout)) {
                 self.report.problem(format!("{}: the bytes of {description} were lost before the backup", user.name));

@@ -60,7 +60,7 @@ pub use status::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safet
 pub use status::{describe_losses, describe_survival};
 pub use storage_class::SetBucketClass;
 pub use team::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
-pub use tier::{SetTier, TierInfo, TierList, TierScan};
+pub use tier::{SetTier, TierBucket, TierInfo, TierList, TierScan};
 
 /// A new user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -96,6 +96,10 @@ section! {
         sweep_grace: Duration = Duration::from_secs(60 * 60);
         /// How often each disk is searched for unreferenced chunks.
         sweep_interval: Duration = Duration::from_secs(6 * 60 * 60);
+        /// After a start, the data of older objects stays on a remote tier for this long after they are deleted, or until
+        /// the machine has run for this long. It keeps a [trial with a snapshot](../operate/tiers.md#copies-of-the-store)
+        /// from deleting the data of the stopped original.
+        tier_delete_delay: Duration = Duration::from_secs(3 * 24 * 60 * 60);
     }
     problems: |storage| {
         let mut problems = Vec::new();

@@ -4,6 +4,7 @@
 pub(crate) mod any_node;
 pub(crate) mod closing;
 pub(crate) mod devices;
+mod fingerprint;
 pub(crate) mod host;
 pub(crate) mod local_node;
 pub(crate) mod master_key;

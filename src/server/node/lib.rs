@@ -80,6 +80,7 @@ use crate::status::clock;
 use crate::status::engine_metrics::{EngineMetrics, ProcessMetrics, ReplicationMetrics};
 use crate::status::job_failures::JobMetrics;
 use crate::status::system::{HostSystem, Phase};
+use crate::status::tiers::TierMetrics;
 
 /// A server process: a host and its disks, each of which runs as a node.
 pub struct Node {
@@ -232,6 +233,7 @@ impl Node {
             Box::new(ReplicationMetrics::new(roster.clone())),
             Box::new(ProcessMetrics { system: system.clone(), certificates: certificates.clone() }),
             Box::new(JobMetrics),
+            Box::new(TierMetrics(roster.clone())),
             Box::new(RemoteMetrics(remote_traffic.clone())),
             Box::new(ShareMetrics { shares: shares.clone(), memory_limit_bytes: plan.limit_bytes }),
         ]));

@@ -7,5 +7,6 @@ pub(crate) mod engine_metrics;
 pub(crate) mod host_reports;
 pub(crate) mod job_failures;
 pub(crate) mod system;
+pub(crate) mod tiers;
 pub(crate) mod waiting;
 pub mod warnings;

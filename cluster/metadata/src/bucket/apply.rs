@@ -134,6 +134,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
 
     draft.delete_if_present(space.lock_check())?;
     draft.delete_if_present(space.class_survey())?;
+    draft.delete_if_present(space.tier_counts())?;
     draft.delete(space.counters());
     draft.delete(space.lifecycle());
     draft.delete(space.notifications());

@@ -11,6 +11,7 @@ use crate::key::{BucketSpace, OwnerSpace, TreeSpace};
 use crate::notification::NotificationRecord;
 use crate::outcome::Refusal;
 use crate::replication::ReplicationRecord;
+use crate::tier::TierId;
 use crate::tree::TreeRecord;
 use crate::usage;
 
@@ -25,6 +26,8 @@ pub(crate) struct BucketDraft<'d, 'a> {
     /// Whether the deletion comes from a lifecycle rule rather than from a client.
     pub(crate) is_expiry: bool,
     pub(crate) change: CountersChange,
+    /// The differences in the versions and the bytes that lie in tiers.
+    pub(crate) tier_changes: Vec<(TierId, i64, i64)>,
 }
 
 /// The differences that a command adds to the counters.
@@ -50,7 +53,16 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         }
         let notifications = NotificationRecord::default();
         let change = CountersChange::default();
-        Ok(Self { draft, space, record, rules: None, notifications, is_expiry: false, change })
+        Ok(Self {
+            draft,
+            space,
+            record,
+            rules: None,
+            notifications,
+            is_expiry: false,
+            change,
+            tier_changes: Vec::new(),
+        })
     }
 
     /// Opens the bucket for changes of objects. Refused for a drive's bucket, which only tree changes may write.
@@ -81,7 +93,8 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
     }
 
     /// Like `close`, and returns the draft.
-    pub(crate) fn close_and_continue(self, quota_bytes: Option<u64>) -> Decision<&'d mut Draft<'a>> {
+    pub(crate) fn close_and_continue(mut self, quota_bytes: Option<u64>) -> Decision<&'d mut Draft<'a>> {
+        self.store_tier_counts()?;
         let change = self.change;
         let owner_key = OwnerSpace(self.space.owner).owner();
         let mut owner: OwnerRecord = self.draft.get(&owner_key)?.unwrap_or_default();

@@ -66,6 +66,7 @@ impl IndexedRange {
             // These stay in their range.
             BucketKey::Bucket
             | BucketKey::ClassSurvey
+            | BucketKey::TierCounts
             | BucketKey::Counters
             | BucketKey::Policy
             | BucketKey::Lifecycle

@@ -75,6 +75,7 @@ fn measure_accounts(bed: &mut Bed) {
         iam::find(view, ANN, Term::Unpinned, "", PAGE);
     }
     measure! { bed, view, LINEAR:
+        tier::dependents::dependents(view, &[owner()]);
         account::query::users(view);
         rate_limit::rate_limits(view);
         account::query::access_keys(view, ANN);

@@ -92,6 +92,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             of_bucket(BucketKey::QueuedMove { due: 1, key: key.clone(), version }),
         ),
         (bucket().class_survey(), of_bucket(BucketKey::ClassSurvey)),
+        (bucket().tier_counts(), of_bucket(BucketKey::TierCounts)),
         (bucket().source_mark(&key), of_bucket(BucketKey::SourceMark { key: key.clone() })),
         (bucket().name_lock(&key), of_bucket(BucketKey::NameLock { key: key.clone() })),
         (bucket().name_index(&key, &[2, 0]), of_bucket(BucketKey::NameIndex { key: key.clone(), row: vec![2, 0] })),

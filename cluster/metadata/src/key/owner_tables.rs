@@ -163,6 +163,9 @@ keys! {
         /// `SurveyRecord`. Backups omit it, because they have no tiers.
         0xAD class_survey = ClassSurvey;
             backup: Omitted, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `TierCountsRecord`, while versions lie in tiers. Backups omit it, because they have no tiers.
+        0xCC tier_counts = TierCounts;
+            backup: Omitted, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// `SourceMarkRecord`
         0xA8 source_mark = SourceMark { key: String }, source_marks(prefix: String);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;

@@ -311,6 +311,7 @@ impl BucketDraft<'_, '_> {
     }
 
     pub(crate) fn count(&mut self, record: &VersionRecord, sign: i64) {
+        self.count_in_tier(record, sign);
         match &record.kind {
             VersionKind::Object(object) => {
                 self.change.versions += sign;

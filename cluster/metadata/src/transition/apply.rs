@@ -106,6 +106,7 @@ pub(crate) fn step(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, ste
         MoveStep::ReplaceBlob { queued, part, old, new } => replace_blob(bucket, queued, *part, *old, new),
         MoveStep::FinishMoves { versions } => Ok(finish_moves(bucket, versions)?),
         MoveStep::ExpireRestore { key, version, verified } => expire_restore(bucket, key, *version, verified.as_ref()),
+        MoveStep::RevertToArchived { queued } => revert_to_archived(bucket, queued),
     }
 }
 
@@ -239,7 +240,7 @@ fn unshare(bucket: &mut BucketDraft<'_, '_>, holder: BucketSpace, shared: Upload
 
 /// The versions that a full draft leaves out stay in the queue.
 fn finish_moves(bucket: &mut BucketDraft<'_, '_>, versions: &[FinishedMove]) -> Result<Outcome> {
-    for FinishedMove { queued, keeps_archived } in versions {
+    for FinishedMove { queued, keeps_archived, tier } in versions {
         if bucket.draft.is_full() {
             break;
         }
@@ -265,15 +266,31 @@ fn finish_moves(bucket: &mut BucketDraft<'_, '_>, versions: &[FinishedMove]) -> 
         if !(*keeps_archived && matches!(goal, TieringGoal::Restored { .. })) {
             release_archived(bucket, &mut record)?;
         }
+        bucket.count_in_tier(&record, -1);
         bucket.update_tiering(key, &mut record, |tiering| {
             tiering.ticket = None;
             tiering.goal = goal;
+            tiering.tier = *tier;
         });
+        bucket.count_in_tier(&record, 1);
         bucket.replace_in_place(key, &record)?;
         if let Some(event) = event {
             bucket.queue_event(event, key, Some(&record))?;
         }
     }
+    bucket.store_tier_counts()?;
+    Ok(Outcome::Done)
+}
+
+fn revert_to_archived(bucket: &mut BucketDraft<'_, '_>, queued: &QueuedVersion) -> Decision<Outcome> {
+    let owner = bucket.space.owner;
+    let mut record = find_queued(bucket, queued)?.ok_or(Refusal::NoSuchVersion)?;
+    let archived = record.archived().cloned().ok_or(Refusal::PreconditionFailed)?;
+    let VersionKind::Object(object) = &mut record.kind else { return Err(Refusal::NoSuchVersion.into()) };
+    references::add_reference(bucket.draft, owner, &archived)?;
+    references::release(bucket.draft, owner, &object.content, object.bytes)?;
+    object.content = archived;
+    bucket.replace_in_place(&queued.key, &record)?;
     Ok(Outcome::Done)
 }
 

@@ -6,10 +6,12 @@ use onggi_types::format::Level;
 
 use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
+use crate::key::BucketSpace;
 use crate::lifecycle::{LifecycleRecord, VersionPosition};
 use crate::object::{Content, VersionKind, VersionRecord, references};
 use crate::storage_class::StorageClass;
 use crate::transition::{MoveRecord, Tiering, TieringGoal};
+use crate::view::KeyRange;
 
 /// The `due` of a restore. Rows sort by `due`, so a restore never waits behind other moves.
 pub(super) const DUE_RESTORE: u64 = 0;
@@ -24,6 +26,11 @@ pub(crate) fn due(record: &VersionRecord) -> Option<u64> {
         (TieringGoal::Restored { expires_ms }, false) => Some(expires_ms.max(DUE_MOVE + 1)),
         (_, false) => None,
     }
+}
+
+/// Returns the rows of the versions that have a ticket.
+pub(crate) fn waiting_rows(space: BucketSpace) -> KeyRange {
+    KeyRange { from: space.moves_due_at(DUE_RESTORE).from, to: space.moves_due_at(DUE_MOVE).to }
 }
 
 /// Returns whether the version has bytes that can be moved now. Inline payloads stay with their records.
@@ -101,6 +108,7 @@ impl BucketDraft<'_, '_> {
         if let Some(tiering) = &mut record.tiering {
             tiering.archived = None;
         }
+        record.forget_tier();
         self.queue_if_tiered(key, record);
     }
 

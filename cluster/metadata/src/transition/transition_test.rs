@@ -21,8 +21,9 @@ use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::test_group::{TestGroup, owner};
 use crate::testing::put_object;
+use crate::tier::TierId;
 use crate::transition::query::{self, Lane, Piece, VersionToMove, WorkSearch};
-use crate::transition::{FinishedMove, MoveStep, QueuedVersion, RestoreObject, RestoreStatus};
+use crate::transition::{FinishedMove, MoveStep, QueuedVersion, RestoreObject, RestoreStatus, Tiering};
 use crate::upload::{CompleteUpload, NewPart, PartReference};
 
 const BUCKET: BucketId = BucketId(1);
@@ -217,7 +218,8 @@ impl Store {
                     assert_eq!(self.replace(&queued, piece, row.route.target), Outcome::Done);
                 }
                 let keeps_archived = archived.iter().all(|piece| lies_in(piece, row.route.class));
-                self.step(MoveStep::FinishMoves { versions: vec![FinishedMove { queued, keeps_archived }] });
+                let tier = (row.route.target != STANDARD).then(|| TierId(volume(row.route.target).0));
+                self.step(MoveStep::FinishMoves { versions: vec![FinishedMove { queued, keeps_archived, tier }] });
             }
         }
     }
@@ -271,6 +273,7 @@ fn a_transition_changes_only_the_class_and_only_when_the_bytes_have_arrived() {
     store.settle();
     assert!(store.all_lie_in("k", COLD));
     expected.options.storage_class = COLD;
+    expected.tiering = Some(Box::new(Tiering { tier: Some(TierId(volume(COLD).0)), ..Tiering::default() }));
     if let VersionKind::Object(object) = &mut expected.kind {
         object.content = store.pieces("k").remove(0).content;
     }
@@ -336,7 +339,8 @@ fn a_move_that_rests_on_an_earlier_state_changes_nothing() {
         change(&mut store);
         let before = store.find("k");
         assert_eq!(store.replace(&queued, &piece, COLD), Outcome::Refused(Refusal::NoSuchVersion));
-        store.step(MoveStep::FinishMoves { versions: vec![FinishedMove { queued, keeps_archived: false }] });
+        store
+            .step(MoveStep::FinishMoves { versions: vec![FinishedMove { queued, keeps_archived: false, tier: None }] });
         assert_eq!(store.find("k"), before);
     }
 }
@@ -400,7 +404,23 @@ fn a_restored_copy_expires_and_the_tier_keeps_its_blobs() {
     store.group.time_ms += DAY_MS;
     store.settle();
     assert_eq!(store.pieces("k"), archived);
-    assert_eq!(store.latest("k").tiering, None);
+    assert_eq!((store.latest("k").restore_status(), store.latest("k").archived()), (None, None));
+}
+
+#[test]
+fn a_damaged_restored_copy_is_made_again_from_the_archived_one() {
+    let mut store = Store::new(Versioning::Never);
+    store.upload("k", COLD, 2);
+    store.settle();
+    let archived = store.pieces("k");
+    store.restore("k", Some(1));
+    store.settle();
+    let damaged = store.pieces("k");
+    store.restore("k", None);
+    assert_eq!(store.step(MoveStep::RevertToArchived { queued: store.queued("k") }), Outcome::Done);
+    assert_eq!(store.pieces("k"), archived);
+    store.settle();
+    assert!(store.all_lie_in("k", STANDARD) && store.pieces("k") != damaged);
 }
 
 #[test]

@@ -9,8 +9,10 @@ use futures::future::BoxFuture;
 use crate::data::TierContext;
 use crate::error::Result;
 use crate::id::NodeId;
+use crate::metadata::tier::dependents::Dependents;
+use crate::metadata::tier::marks::TierMarksRecord;
 use crate::metadata::tier::usage::TierUsageRecord;
-use crate::metadata::tier::{TierId, TiersRecord};
+use crate::metadata::tier::{TierChange, TierId, TiersRecord};
 use crate::remote::{RemoteError, RemoteErrorKind, RemoteFuture, RemoteId, RemoteStore};
 
 pub struct NoTiers;
@@ -28,16 +30,28 @@ impl TierContext for NoTiers {
         Box::pin(ready(Ok(TierUsageRecord::default())))
     }
 
-    fn marks(&self, _: TierId) -> BoxFuture<'_, Result<Vec<u64>>> {
-        Box::pin(ready(Ok(Vec::new())))
+    fn dependents(&self) -> BoxFuture<'_, Result<Dependents>> {
+        Box::pin(ready(Ok(Dependents::default())))
     }
 
-    fn add_mark(&self, _: TierId, _: u64) -> BoxFuture<'_, Result<()>> {
+    fn marks(&self, _: TierId) -> BoxFuture<'_, Result<TierMarksRecord>> {
+        Box::pin(ready(Ok(TierMarksRecord::default())))
+    }
+
+    fn commit(&self, _: TierChange) -> BoxFuture<'_, Result<()>> {
         Box::pin(ready(Ok(())))
     }
 
     fn is_scanner(&self) -> bool {
         false
+    }
+
+    fn system_voter(&self) -> Option<NodeId> {
+        None
+    }
+
+    fn latest_ms(&self) -> u64 {
+        0
     }
 
     fn removed_nodes(&self) -> BTreeSet<NodeId> {

@@ -212,6 +212,7 @@ impl TestNodes {
             level,
             states: Arc::new(replica.clone()),
             tiers: Arc::new(super::no_tiers::NoTiers),
+            tier_options: crate::data::TierOptions::default(),
             queues,
             data: DataOptions {
                 inline_bytes_max: 1024,

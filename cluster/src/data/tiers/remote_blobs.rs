@@ -21,7 +21,7 @@ use crate::remote::{ListOptions, ReadOptions, RemoteError, RemoteErrorKind, Remo
 const DAMAGED_MAX: usize = 1024;
 
 /// The most calls at once for checking or deleting blobs.
-const CALLS_MAX: usize = 32;
+pub(super) const CALLS_MAX: usize = 32;
 
 /// The most versions of one key that are deleted at a time. Each repeated request may have added one.
 const VERSIONS_MAX: usize = 16;

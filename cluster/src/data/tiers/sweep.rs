@@ -13,10 +13,11 @@ use futures::future::join_all;
 use onggi_storage_engine::env::{Clock, Random};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::COPY_TIME_MAX;
+use super::delay::{Delay, Listed};
 use super::remote_blobs::{RemoteBlobs, TierStore};
 use super::retry::with_retries;
 use crate::data::SweepOptions;
@@ -26,8 +27,11 @@ use crate::data::replica_map::ReplicaMapWatch;
 use crate::data::write::open_blobs::COMMIT_TIME_MAX;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId};
+use crate::metadata::tier::marks::{DiskFingerprint, TierMarksRecord};
 use crate::metadata::tier::{TierId, TierRecord};
 use crate::remote::{ListOptions, RemoteErrorKind, RemoteResult};
+#[cfg(test)]
+use crate::simulation::planted::Fault;
 
 /// The most blobs in the queue, and the most that the scans remember. Each takes up to 60 bytes.
 const BLOBS_MAX: usize = 256 * 1024;
@@ -44,6 +48,33 @@ const SCAN_RETRY_MAX: Duration = Duration::from_secs(600);
 const MARKS_PER_GRACE: u32 = 12;
 const MARK_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
+/// How a remote tier is protected from copies of the cluster. The default relies on the marks alone.
+#[derive(Clone, Debug, Default)]
+pub struct TierOptions {
+    /// How long a blob from before the start of this process stays on its remote without a reference.
+    pub delete_delay: Duration,
+    pub fingerprint: Option<DiskFingerprint>,
+}
+
+/// The deletes of a tier that this node knows to be outstanding.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Backlog {
+    pub waiting: u64,
+    /// Those among `waiting` that the remote has refused.
+    pub refused: u64,
+}
+
+/// The state of a scan between its pages.
+struct Scanning {
+    store: TierStore,
+    may_delete: bool,
+    delay: Delay,
+    /// The orphans that the last scan has left, and those that this one leaves.
+    known: BTreeMap<BlobId, Instant>,
+    waiting: BTreeMap<BlobId, Instant>,
+    found: TierScan,
+}
+
 /// What a scan has found in the directory of a tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TierScan {
@@ -53,6 +84,10 @@ pub struct TierScan {
     pub deleted: u64,
     /// The orphans among `blobs` that a later scan deletes.
     pub waiting: u64,
+    /// The orphans among `blobs` that wait for the delay after a start.
+    pub delayed: u64,
+    /// The orphans among `blobs` that the remote has refused to delete.
+    pub refused: u64,
     /// The objects that this tier has not written.
     pub strangers: u64,
 }
@@ -65,6 +100,7 @@ pub(crate) struct TierSweeperParts {
     pub references: BlobReferences,
     pub replicas: ReplicaMapWatch,
     pub options: SweepOptions,
+    pub tier_options: TierOptions,
 }
 
 /// Cheap to clone.
@@ -72,9 +108,13 @@ pub(crate) struct TierSweeperParts {
 pub(crate) struct TierSweeper {
     parts: Arc<TierSweeperParts>,
     started_at: Instant,
+    /// The latest that the time of the start can be.
     started_ms: u64,
     queue: Arc<Mutex<VecDeque<BlobId>>>,
     queued: Arc<Notify>,
+    /// How many blobs of each tier were taken from the queue, and are being deleted.
+    batch: Arc<Mutex<BTreeMap<TierId, usize>>>,
+    last_scans: Arc<Mutex<BTreeMap<TierId, TierScan>>>,
     /// The orphans that the last scan of each tier has left, and since when each is known as one.
     orphans: Arc<Mutex<BTreeMap<TierId, BTreeMap<BlobId, Instant>>>>,
 }
@@ -83,10 +123,12 @@ impl TierSweeper {
     pub(in crate::data) fn new(parts: TierSweeperParts) -> Self {
         Self {
             started_at: parts.clock.now(),
-            started_ms: parts.clock.unix_ms(),
+            started_ms: parts.blobs.context().latest_ms(),
             parts: Arc::new(parts),
             queue: Arc::default(),
             queued: Arc::default(),
+            batch: Arc::default(),
+            last_scans: Arc::default(),
             orphans: Arc::default(),
         }
     }
@@ -106,10 +148,42 @@ impl TierSweeper {
             stop.run_until_cancelled(self.delete_queued()),
             stop.run_until_cancelled(self.scan_regularly()),
             stop.run_until_cancelled(self.mark_regularly()),
+            stop.run_until_cancelled(self.report_fingerprint()),
         );
     }
 
-    fn mark_interval(&self) -> Duration {
+    pub fn backlog(&self, tier: TierId) -> Backlog {
+        let queued = self.queue.lock().iter().filter(|blob| TierId::from_remote_blob(**blob) == Some(tier)).count();
+        let in_batch = self.batch.lock().get(&tier).copied().unwrap_or(0);
+        // The last scan of any other node may be very old.
+        let is_scanner = self.parts.blobs.context().is_scanner();
+        let scan = if is_scanner { self.last_scans.lock().get(&tier).copied() } else { None };
+        let TierScan { waiting, delayed, refused, .. } = scan.unwrap_or_default();
+        Backlog { waiting: (queued + in_batch) as u64 + waiting + delayed + refused, refused }
+    }
+
+    /// Keeps the fingerprint of this disk in the records of the remote tiers, while it is a voter of the system group.
+    async fn report_fingerprint(&self) {
+        let Some(fingerprint) = &self.parts.tier_options.fingerprint else { return };
+        let mut changes = self.parts.replicas.clone();
+        loop {
+            changes.mark_unchanged();
+            let mut pause = self.mark_interval();
+            if let Some(node) = self.parts.blobs.context().system_voter() {
+                let tiers = self.parts.blobs.known_tiers();
+                for tier in &tiers.tiers {
+                    if tier.remote().is_some() && self.parts.blobs.note_disk(tier, node, fingerprint).await.is_err() {
+                        pause = RETRY_PAUSE_MIN;
+                    }
+                }
+            }
+            if matches!(timeout(pause, changes.changed()).await, Ok(Err(_))) {
+                sleep(pause).await;
+            }
+        }
+    }
+
+    pub fn mark_interval(&self) -> Duration {
         MARK_INTERVAL_MIN.max(self.parts.options.grace / MARKS_PER_GRACE)
     }
 
@@ -137,6 +211,20 @@ impl TierSweeper {
         tier.created_ms < self.started_ms && self.parts.clock.now() < self.started_at + 2 * self.mark_interval()
     }
 
+    fn delay(&self, tier: &TierRecord, marks: &TierMarksRecord) -> Delay {
+        let length = self.parts.tier_options.delete_delay;
+        let latest_ms = self.parts.blobs.context().latest_ms();
+        let is_claimed = (self.started_ms..=latest_ms).contains(&marks.claimed_ms);
+        let is_young = self.parts.clock.now().saturating_duration_since(self.started_at) < length;
+        let applies = tier.created_ms < self.started_ms && is_young && !is_claimed;
+        Delay {
+            created_before_ms: if applies { self.started_ms } else { 0 },
+            length_ms: length.as_millis() as u64,
+            earliest_ms: self.parts.clock.unix_ms(),
+            latest_ms,
+        }
+    }
+
     async fn delete_queued(&self) {
         let mut pause = RETRY_PAUSE_MIN;
         loop {
@@ -157,6 +245,7 @@ impl TierSweeper {
                     }
                 }
             }
+            self.batch.lock().clear();
             if left.is_empty() {
                 pause = RETRY_PAUSE_MIN;
             } else {
@@ -176,19 +265,22 @@ impl TierSweeper {
                 batch.entry(tier).or_default().push(blob);
             }
         }
+        *self.batch.lock() = batch.iter().map(|(tier, blobs)| (*tier, blobs.len())).collect();
         batch
     }
 
-    /// Deletes freed blobs, and returns those that have to wait.
+    /// Deletes freed blobs, and returns those that have to stay in the queue. It leaves delayed ones to the scan.
     async fn delete_freed(&self, tier: TierId, blobs: &[BlobId]) -> Result<Vec<BlobId>> {
         let tier = self.parts.blobs.tier(tier).await?;
         if self.awaits_marks(&tier) {
             return Ok(blobs.to_vec());
         }
-        self.parts.blobs.check_sole_user(&tier).await?;
+        let marks = self.parts.blobs.check_sole_user(&tier).await?;
+        let delay = self.delay(&tier, &marks);
+        let due: Vec<BlobId> = blobs.iter().copied().filter(|blob| !delay.applies_to(*blob)).collect();
         let store = self.parts.blobs.connect(&tier).await?;
         // A recovery without a majority may have undone a delete.
-        let unreferenced = self.unreferenced(blobs.to_vec()).await?;
+        let unreferenced = self.unreferenced(due).await?;
         let in_use = self.in_use(&unreferenced).await;
         let (kept, unused): (Vec<BlobId>, Vec<BlobId>) =
             unreferenced.into_iter().partition(|blob| is_used(&in_use, blob));
@@ -222,55 +314,104 @@ impl TierSweeper {
     /// Lists the directory of a remote tier, and deletes its orphans.
     pub async fn scan(&self, tier: &TierRecord) -> Result<TierScan> {
         let may_delete = !self.awaits_marks(tier);
-        self.parts.blobs.check_sole_user(tier).await?;
+        let marks = self.parts.blobs.check_sole_user(tier).await?;
         let store = self.parts.blobs.connect(tier).await?;
-        let known = self.orphans.lock().remove(&tier.id).unwrap_or_default();
-        let settle_time = self.parts.options.grace.min(COMMIT_TIME_MAX);
-        let mut waiting = BTreeMap::new();
-        let mut scan = TierScan::default();
         let mut options = ListOptions { prefix: store.directory.clone(), ..ListOptions::default() };
+        let known = self.orphans.lock().remove(&tier.id).unwrap_or_default();
+        let delay = self.delay(tier, &marks);
+        let mut scanning =
+            Scanning { store, may_delete, delay, known, waiting: BTreeMap::new(), found: TierScan::default() };
+        let mut listed = BTreeMap::new();
         loop {
-            let page = with_retries(|| store.store.list(&options)).await?;
-            let blobs: Vec<BlobId> = page.objects.iter().filter_map(|object| store.blob(&object.key)).collect();
-            scan.strangers += (page.objects.len() - blobs.len()) as u64;
-            scan.blobs += blobs.len() as u64;
-
-            let asked_at = self.parts.clock.now();
-            let (due, early): (Vec<BlobId>, Vec<BlobId>) =
-                self.find_orphans(blobs).await?.into_iter().partition(|blob| {
-                    may_delete && known.get(blob).is_some_and(|since| *since + settle_time <= asked_at)
-                });
-            let found_at = self.parts.clock.now();
-            scan.waiting += early.len() as u64;
-            for blob in early.into_iter().take(BLOBS_MAX.saturating_sub(waiting.len())) {
-                waiting.insert(blob, known.get(&blob).copied().unwrap_or(found_at));
+            let page = with_retries(|| scanning.store.store.list(&options)).await?;
+            for object in &page.objects {
+                if !scanning.store.add_listed(&object.key, &mut listed) {
+                    scanning.found.strangers += 1;
+                }
             }
-            let deleted = delete_blobs(&store, &due).await?;
-            scan.blobs -= deleted;
-            scan.deleted += deleted;
-
             options.token = page.next;
+            // The notes of the last blob may be on the next page.
+            let unfinished = if options.token.is_some() { listed.pop_last() } else { None };
+            let finished = std::mem::replace(&mut listed, BTreeMap::from_iter(unfinished));
+            self.scan_page(&mut scanning, &finished).await?;
             if options.token.is_none() {
                 break;
             }
         }
+        let Scanning { store, waiting, mut found, .. } = scanning;
         if !waiting.is_empty() {
             self.orphans.lock().insert(tier.id, waiting);
         }
         if may_delete {
-            scan.deleted += self.abort_uploads(&store).await?;
+            found.deleted += self.abort_uploads(&store).await?;
         }
-        if scan.deleted > 0 {
-            tracing::info!(class = %tier.class, orphans = scan.deleted, "deleted orphans from a remote tier");
+        if found.deleted > 0 {
+            tracing::info!(class = %tier.class, orphans = found.deleted, "deleted orphans from a remote tier");
         }
-        Ok(scan)
+        self.last_scans.lock().insert(tier.id, found);
+        Ok(found)
     }
 
-    /// Returns the blobs that have no reference, and that nothing uses.
-    async fn find_orphans(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+    async fn scan_page(&self, scanning: &mut Scanning, listed: &BTreeMap<BlobId, Listed>) -> Result<()> {
+        let Scanning { store, may_delete, delay, known, waiting, found } = scanning;
+        let present: Vec<BlobId> = listed.iter().filter(|(_, entry)| entry.is_present).map(|(blob, _)| *blob).collect();
+        found.blobs += present.len() as u64;
+        let settle_time = self.parts.options.grace.min(COMMIT_TIME_MAX);
+        let asked_at = self.parts.clock.now();
+        let unreferenced = self.unreferenced(present).await?;
+        let orphans = self.find_orphans(unreferenced.clone()).await?;
+        let found_at = self.parts.clock.now();
+
+        let mut due = Vec::new();
+        let mut without_note = Vec::new();
+        for blob in orphans {
+            let notes = listed.get(&blob).map(|entry| entry.notes.as_slice()).unwrap_or_default();
+            if delay.applies_to(blob) && !delay.has_passed(notes) {
+                found.delayed += 1;
+                if !delay.has_begun(notes) {
+                    without_note.push(blob);
+                }
+            } else if *may_delete && known.get(&blob).is_some_and(|since| *since + settle_time <= asked_at) {
+                due.push(blob);
+            } else {
+                found.waiting += 1;
+                if waiting.len() < BLOBS_MAX {
+                    waiting.insert(blob, known.get(&blob).copied().unwrap_or(found_at));
+                }
+            }
+        }
+        if !*may_delete {
+            return Ok(());
+        }
+        let deleted = delete_blobs(store, &due).await?;
+        found.blobs -= deleted;
+        found.deleted += deleted;
+        if deleted < due.len() as u64 {
+            found.refused += due.len() as u64 - deleted;
+            let again = due.iter().filter_map(|blob| Some((*blob, *known.get(blob)?)));
+            waiting.extend(again.take(BLOBS_MAX.saturating_sub(waiting.len())));
+        }
+
+        // The note of a referenced blob is from a copy of this cluster.
+        let mut still_noted = BTreeSet::from_iter(unreferenced);
+        for blob in &due {
+            still_noted.remove(blob);
+        }
+        let mut outdated = Vec::new();
+        for (blob, entry) in listed {
+            if !still_noted.contains(blob) {
+                outdated.extend(entry.notes.iter().map(|noted_ms| store.note_key(*blob, *noted_ms)));
+            }
+        }
+        store.delete_all(&outdated).await?;
+        Ok(store.put_notes(&without_note, self.parts.blobs.context().latest_ms()).await?)
+    }
+
+    /// Returns those of the blobs that still have no reference, and that nothing uses.
+    async fn find_orphans(&self, unreferenced: Vec<BlobId>) -> Result<Vec<BlobId>> {
         // A copy is pinned until it is committed, so the pins are checked before the references that decide. A download
         // may begin until the last reference is gone, so they are also checked afterwards.
-        let abandoned = self.abandoned(self.unreferenced(blobs).await?).await;
+        let abandoned = self.abandoned(unreferenced).await;
         Ok(self.abandoned(self.unreferenced(abandoned).await?).await)
     }
 
@@ -304,6 +445,10 @@ impl TierSweeper {
     }
 
     async fn unreferenced(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+        #[cfg(test)]
+        if Fault::IgnoresReferences.is_planted() {
+            return Ok(blobs);
+        }
         Ok(Vec::from_iter(self.parts.references.all_unreferenced(blobs).await?))
     }
 
@@ -324,6 +469,10 @@ fn is_used(in_use: &InUse, blob: &BlobId) -> bool {
 
 /// Deletes the objects of these blobs, and returns how many the remote has not refused to delete.
 async fn delete_blobs(tier: &TierStore, blobs: &[BlobId]) -> RemoteResult<u64> {
+    #[cfg(test)]
+    if Fault::NeverDeletes.is_planted() {
+        return Ok(0);
+    }
     let keys: Vec<String> = blobs.iter().map(|blob| tier.key(*blob)).collect();
     tier.delete_all(&keys).await
 }

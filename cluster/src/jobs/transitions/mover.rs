@@ -1,7 +1,8 @@
 //! Moves the blobs of one version, and ends the restore of a version whose copy has expired.
 //!
-//! Invariant: a blob is released only by the command that references its verified copy. Each copy is committed as soon
-//! as it is verified, so an object with many parts keeps what it has moved.
+//! Invariant: a blob is released only by the command that references its verified copy, and an archived content only
+//! after the restored copy was read. Each copy is committed as soon as it is verified, so an object with many parts keeps
+//! what it has moved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use crate::client::{MetadataClient, Route};
 use crate::data::DataClient;
 use crate::error::{Error, ErrorKind, Result};
+use crate::id::VolumeId;
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::object::command::VersionSelector;
@@ -21,8 +23,9 @@ use crate::metadata::object::{self, Content, VersionKind, VersionRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::storage_class::StorageClass;
+use crate::metadata::tier::TierId;
 use crate::metadata::transition::query::{self, Lane, Piece, QueueRow, VersionToMove};
-use crate::metadata::transition::{FinishedMove, MoveStep, QueuedVersion};
+use crate::metadata::transition::{FinishedMove, MoveStep, QueuedVersion, TieringGoal};
 use crate::metadata::view::MetadataView;
 
 /// After this time a version begins no further part, so that other versions get their turn.
@@ -74,7 +77,9 @@ impl Mover {
             match record.ticket() {
                 Some(ticket) if self.is_plainly_in_place(&record) => {
                     let queued = QueuedVersion { key: task.row.key, version: record.version, ticket };
-                    versions.push(FinishedMove { queued, keeps_archived: false });
+                    let has_blob = matches!(&record.kind, VersionKind::Object(object) if is_blob(&object.content));
+                    let tier = if has_blob { self.tier_of(record.target_class()) } else { None };
+                    versions.push(FinishedMove { queued, keeps_archived: false, tier });
                 }
                 _ => others.push(task),
             }
@@ -83,6 +88,10 @@ impl Mover {
             self.commit(space, MoveStep::FinishMoves { versions }).await?;
         }
         Ok(others)
+    }
+
+    fn tier_of(&self, class: StorageClass) -> Option<TierId> {
+        self.data.tiers().destination(class).map(|tier| tier.id)
     }
 
     fn is_plainly_in_place(&self, record: &VersionRecord) -> bool {
@@ -113,12 +122,19 @@ impl Mover {
     }
 
     async fn move_version(&self, space: BucketSpace, queued: QueuedVersion, found: VersionToMove) -> Result<()> {
-        let VersionToMove { record, mut pieces, archived, .. } = found;
+        let VersionToMove { record, pieces, archived, .. } = found;
         let target = record.target_class();
         let class = record.options.storage_class;
+        let is_for_days = matches!(record.goal(), TieringGoal::Restoring { .. } | TieringGoal::Restored { .. });
         // An archived content that lies like `STANDARD` saves nothing.
-        let keeps_archived = self.are_in_place(&archived, class) && !self.are_in_place(&archived, target);
-        pieces.retain(|piece| !self.data.is_in_place(&piece.content, target));
+        let keeps_archived =
+            is_for_days && self.are_in_place(&archived, class) && !self.are_in_place(&archived, target);
+        let has_blobs = pieces.iter().any(|piece| is_blob(&piece.content));
+        let tier = if has_blobs { self.tier_of(if keeps_archived { class } else { target }) } else { None };
+        let (in_place, pieces): (Vec<Piece>, Vec<Piece>) =
+            pieces.into_iter().partition(|piece| self.data.is_in_place(&piece.content, target));
+        #[cfg(test)]
+        let pieces = if crate::simulation::planted::Fault::SkipsCopies.is_planted() { Vec::new() } else { pieces };
         let turn_ends = Instant::now() + TURN;
         let mut waiting = pieces.into_iter();
         let mut copies = FuturesUnordered::new();
@@ -139,11 +155,47 @@ impl Mover {
                 is_current = result;
             }
         }
-        if is_current? && waiting.next().is_none() {
-            let versions = vec![FinishedMove { queued: queued.clone(), keeps_archived }];
-            self.commit(space, MoveStep::FinishMoves { versions }).await?;
+        if !is_current? || waiting.next().is_some() {
+            return Ok(());
         }
-        Ok(())
+        // The pieces that were copied just now have been read back already.
+        if !keeps_archived
+            && !archived.is_empty()
+            && let Some(error) = self.find_loss(&in_place).await?
+        {
+            return self.revert(space, queued.clone(), &archived, error).await;
+        }
+        let versions = vec![FinishedMove { queued: queued.clone(), keeps_archived, tier }];
+        self.commit(space, MoveStep::FinishMoves { versions }).await.map(drop)
+    }
+
+    /// Reads the pieces, and returns the error of the first that is missing or damaged. Fails if that cannot be known,
+    /// because a tier or a disk that is down still has its blobs.
+    async fn find_loss(&self, pieces: &[Piece]) -> Result<Option<Error>> {
+        for piece in pieces {
+            // The restore of a backup leaves such an id for a blob that the backup lacks.
+            if matches!(piece.content, Content::Blob { blob, .. } if blob.volume() == Some(VolumeId(0))) {
+                return Ok(Some(Error::new(ErrorKind::NotFound, "the restored backup did not have the blob")));
+            }
+            let _buffer = self.buffers.acquire_many(buffer_mib(piece)).await;
+            match self.data.verify(&piece.content, piece.bytes).await {
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt) => {
+                    return Ok(Some(error));
+                }
+                verified => verified?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Gives up a restored copy that is damaged, so that it is made again. If the archived content is damaged too, the
+    /// version keeps both.
+    async fn revert(&self, space: BucketSpace, queued: QueuedVersion, archived: &[Piece], error: Error) -> Result<()> {
+        if self.find_loss(archived).await?.is_some() {
+            return Err(error);
+        }
+        tracing::warn!(%error, version = %queued.version, "a restored copy is fetched from its tier again");
+        self.commit(space, MoveStep::RevertToArchived { queued }).await.map(drop)
     }
 
     fn are_in_place(&self, pieces: &[Piece], class: StorageClass) -> bool {
@@ -173,17 +225,12 @@ impl Mover {
     /// Goes back to the archived content once all of it was read. If it is lost, the restored copy is moved again.
     async fn expire(&self, task: &Task, found: VersionToMove) -> Result<()> {
         let mut verified = found.record.archived().cloned();
-        for piece in found.archived {
-            let _buffer = self.buffers.acquire_many(buffer_mib(&piece)).await;
-            if let Err(error) = self.data.verify(&piece.content, piece.bytes).await {
-                // A tier that is down still has its blobs, and they may be the only intact ones.
-                if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt) {
-                    return Err(error);
-                }
-                tracing::warn!(%error, version = %task.row.version, "a restored version is stored in its class again");
-                verified = None;
-                break;
+        if let Some(error) = self.find_loss(&found.archived).await? {
+            if let Some(error) = self.find_loss(&found.pieces).await? {
+                return Err(error);
             }
+            tracing::warn!(%error, version = %task.row.version, "a restored version is stored in its class again");
+            verified = None;
         }
         let step = MoveStep::ExpireRestore { key: task.row.key.clone(), version: task.row.version, verified };
         self.commit(task.space, step).await.map(drop)
@@ -198,6 +245,10 @@ impl Mover {
             _ => Ok(true),
         }
     }
+}
+
+fn is_blob(content: &Content) -> bool {
+    matches!(content, Content::Blob { .. })
 }
 
 fn buffer_mib(piece: &Piece) -> u32 {

@@ -7,6 +7,7 @@ use http::StatusCode;
 use onggi_cluster::Code;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::storage_class::StorageClass;
+use onggi_cluster::metadata::tier::dependents::DependentBucket;
 use onggi_cluster::metadata::tier::{TierDisks, TierLocation};
 use onggi_cluster::metadata::volume::PARITY_SHARDS_MAX;
 use onggi_services::Error;
@@ -17,7 +18,7 @@ use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::{SetTier, TierInfo, TierList, TierScan};
+use crate::message::{SetTier, TierBucket, TierInfo, TierList, TierScan};
 use crate::operations::{Subject, wire};
 
 pub fn subject() -> Subject {
@@ -102,13 +103,15 @@ pub async fn remove_tier(
 )]
 pub async fn scan_tier(State(api): State<AdminApi>, Path(class): Path<String>) -> Result<Json<TierScan>> {
     let scan = api.services.tiers.scan(parse_class(&class).map_err(AdminError::invalid)?).await?;
-    Ok(Json(TierScan { blobs: scan.blobs, deleted: scan.deleted, waiting: scan.waiting, strangers: scan.strangers }))
+    let onggi_services::tiers::TierScan { blobs, deleted, waiting, delayed, refused, strangers } = scan;
+    Ok(Json(TierScan { blobs, deleted, waiting, delayed, refused, strangers }))
 }
 
 /// Claim a remote tier
 ///
-/// A cluster deletes nothing from a tier that a copy of its disks has used. This request declares that the copy is gone
-/// for good. The objects that only the copy has written are then deleted as orphans.
+/// A cluster deletes nothing from a tier if it runs on copies of its disks, or if such a copy has used the tier. This
+/// request declares that no other copy will ever run again. The objects that only the other copy needs are then deleted
+/// as orphans, without `storage.tier_delete_delay`.
 #[utoipa::path(
     post, path = "/tiers/{class}/claim",
     params(("class" = String, Path, description = "The storage class.")), responses((status = 200, body = TierInfo)),
@@ -157,7 +160,24 @@ fn parse_code(text: &str) -> Option<(u16, u16)> {
 }
 
 pub(super) fn info(status: TierStatus) -> TierInfo {
-    let TierStatus { tier, remote, prefix, blobs, bytes, is_reachable, problem } = status;
+    let TierStatus {
+        tier,
+        remote,
+        prefix,
+        blobs,
+        bytes,
+        objects,
+        object_bytes,
+        buckets,
+        waiting,
+        needs_claim,
+        is_reachable,
+        problem,
+    } = status;
+    let buckets = buckets
+        .into_iter()
+        .map(|DependentBucket { name, count }| TierBucket { bucket: name, objects: count.versions, bytes: count.bytes })
+        .collect();
     let (disks, code) = match tier.location {
         TierLocation::Remote { .. } => (None, None),
         TierLocation::Local { disks, data_shards, parity_shards } => {
@@ -172,7 +192,23 @@ pub(super) fn info(status: TierStatus) -> TierInfo {
     };
     let class = tier.class.to_string();
     let draining = tier.is_draining();
-    TierInfo { class, remote, prefix, disks, code, draining, blobs, bytes, reachable: is_reachable, problem }
+    TierInfo {
+        class,
+        remote,
+        prefix,
+        disks,
+        code,
+        draining,
+        blobs,
+        bytes,
+        objects,
+        object_bytes,
+        buckets,
+        waiting,
+        needs_claim,
+        reachable: is_reachable,
+        problem,
+    }
 }
 
 pub(super) fn warning(tier: &TierInfo) -> Option<String> {

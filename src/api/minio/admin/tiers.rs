@@ -168,8 +168,8 @@ impl Call<'_> {
     pub(super) async fn tier_stats(&self) -> Result<Reply> {
         self.caller.require_operator("ListTier")?;
         let describe = |status: &TierStatus| {
-            let blobs = status.blobs?;
-            let stats = json!({"totalSize": status.bytes?, "numVersions": blobs, "numObjects": blobs});
+            let versions = status.objects?;
+            let stats = json!({"totalSize": status.object_bytes?, "numVersions": versions, "numObjects": versions});
             Some(json!({"Name": status.tier.class.as_str(), "Type": "s3", "Stats": stats}))
         };
         let statuses = self.context.services.tiers.list().await?;

@@ -23,6 +23,7 @@ use crate::takeover::locator::Locator;
 use crate::takeover::record::Trace;
 use crate::takeover::remote_files::HostDisks;
 use crate::takeover::tiers::TierRemotes;
+use crate::takeover::verified::VerifiedObjects;
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files};
 
 const BLOCK_BYTES: u64 = 1 << 20;
@@ -34,6 +35,10 @@ const CACHED_VERSIONS_MAX: usize = 10_000;
 const CACHE_TIME: Duration = Duration::from_secs(5);
 /// A smaller block counts as this many bytes towards the copier's rate, because it costs a seek and a sync too.
 const PACED_BYTES_MIN: u64 = 64 << 10;
+
+/// How long a client and the copier wait for the verification of a transitioned version. Both can try again.
+const CLIENT_WAIT_MAX: Duration = Duration::from_secs(20);
+const COPIER_WAIT_MAX: Duration = Duration::from_secs(3600);
 
 const FILES_MISSING: &str = "MinIO's files are missing: mount them, or put them back";
 const CHANGED: &str = "it was replaced or deleted in MinIO's files after the takeover began";
@@ -57,6 +62,7 @@ struct Shared {
     /// Transitioned versions have threads of their own, so that a tier that hangs holds up no other read.
     tier_readers: Arc<Semaphore>,
     tiers: TierRemotes,
+    verified: VerifiedObjects,
     pace: Mutex<Option<Pace>>,
 }
 
@@ -80,6 +86,7 @@ struct Reading {
     source: MinioSource,
     locator: Locator,
     rest: Range<u64>,
+    purpose: ReadPurpose,
     opened: Option<Opened>,
 }
 
@@ -102,6 +109,7 @@ impl MinioSource {
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             tier_readers: Arc::new(Semaphore::new(READERS_MAX)),
             tiers: TierRemotes::new(),
+            verified: VerifiedObjects::default(),
             pace: Mutex::default(),
         }))
     }
@@ -130,8 +138,8 @@ impl ExternalSource for MinioSource {
             return stream::iter([Err(ExternalFault::Unreadable("it has no place in MinIO's files".to_owned()))])
                 .boxed();
         };
-        let reading = Reading { source: self.clone(), locator, rest: range, opened: None };
-        stream::try_unfold(reading, move |reading| reading.next_block(purpose)).boxed()
+        let reading = Reading { source: self.clone(), locator, rest: range, purpose, opened: None };
+        stream::try_unfold(reading, Reading::next_block).boxed()
     }
 }
 
@@ -146,11 +154,12 @@ impl Pace {
 }
 
 impl Reading {
-    async fn next_block(mut self, purpose: ReadPurpose) -> Result<Option<(Bytes, Self)>, ExternalFault> {
+    async fn next_block(mut self) -> Result<Option<(Bytes, Self)>, ExternalFault> {
         if self.rest.is_empty() {
             return Ok(None);
         }
         let source = self.source.clone();
+        let purpose = self.purpose;
         let bytes = BLOCK_BYTES.min(self.rest.end - self.rest.start);
         if purpose == ReadPurpose::Copy {
             source.wait_for_turn(bytes).await;
@@ -221,9 +230,33 @@ impl Reading {
         let data = data.with_tiers(tiers);
         let versions = shared.versions(&data, &self.locator)?;
         let version = self.locator.find(&versions).ok_or_else(|| ExternalFault::Unreadable(CHANGED.to_owned()))?;
-        let stream = self.locator.read(version, self.rest.clone());
+        let stream = match self.read_verified(version).map_err(fault_of)? {
+            Some(stream) => Ok(stream),
+            None => self.locator.read(version, self.rest.clone()),
+        };
         let stream = stream.map_err(|error| ExternalFault::Unreadable(format!("{error:#}")))?;
         Ok(Opened { data, versions, stream })
+    }
+
+    /// Returns `None` unless the version has to be verified in full before any of its bytes is used.
+    fn read_verified(&self, version: &Version) -> Result<Option<Stream>, ReadError> {
+        let Ok(object) = version.object() else { return Ok(None) };
+        let (Some(on_tier), Some(verification)) = (&object.tiered, object.verification()) else { return Ok(None) };
+        let is_copier = self.purpose == ReadPurpose::Copy;
+        // A whole version is checked at its end. That is in time for a copy, and for a single block.
+        if self.rest == (0..version.bytes) && (is_copier || version.bytes <= BLOCK_BYTES) {
+            return Ok(None);
+        }
+        let shared = &self.source.0;
+        let wait_max = if is_copier { COPIER_WAIT_MAX } else { CLIENT_WAIT_MAX };
+        let (sums, has_run) = shared.verified.sums(on_tier, verification, wait_max)?;
+        if is_copier
+            && has_run
+            && let Some(pace) = shared.pace.lock().as_mut()
+        {
+            pace.reserve(version.bytes);
+        }
+        Ok(Some(object.read_verified(self.rest.clone(), sums)))
     }
 }
 

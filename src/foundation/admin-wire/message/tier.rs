@@ -48,11 +48,35 @@ pub struct TierInfo {
     /// The stored bytes, without copies and parity. It is `null` while the figure is not known.
     #[schema(required)]
     pub bytes: Option<u64>,
+    /// The versions whose data lies in the tier. It is `null` while a group does not answer.
+    #[schema(required)]
+    pub objects: Option<u64>,
+    /// The size of those versions.
+    #[schema(required)]
+    pub object_bytes: Option<u64>,
+    /// The 100 buckets with the most bytes in the tier, the largest first.
+    pub buckets: Vec<TierBucket>,
+    /// The versions that wait to move into the tier or out of it. Each group counts up to 10,000.
+    #[schema(required)]
+    pub waiting: Option<u64>,
+    /// Whether nothing is deleted from the tier, because this store is a copy or a copy has used the tier.
+    pub needs_claim: bool,
     /// Whether the remote answers, or whether the tier has volumes that take data.
     pub reachable: bool,
     /// What needs attention.
     #[schema(required)]
     pub problem: Option<String>,
+}
+
+/// What one bucket has in a tier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TierBucket {
+    /// The name of the bucket.
+    pub bucket: String,
+    /// The versions whose data lies in the tier.
+    pub objects: u64,
+    /// The size of those versions.
+    pub bytes: u64,
 }
 
 /// The tiers of all storage classes.
@@ -71,6 +95,10 @@ pub struct TierScan {
     pub deleted: u64,
     /// The orphans that are new to this machine. A scan at least a minute later deletes them.
     pub waiting: u64,
+    /// The orphans that stay for `storage.tier_delete_delay` after a start.
+    pub delayed: u64,
+    /// The orphans that the remote has refused to delete.
+    pub refused: u64,
     /// The objects that the tier has not written. They are left alone.
     pub strangers: u64,
 }

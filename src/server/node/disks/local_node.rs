@@ -42,6 +42,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::disks::devices;
+use crate::disks::fingerprint::fingerprint;
 use crate::disks::host::HostParts;
 use crate::disks::master_key::MasterKeyFollower;
 use crate::disks::peers::{self, OpenPeers};
@@ -186,6 +187,7 @@ impl StartingNode {
             jobs.spawn("dialect", services.cluster.clone(), |cluster, stop| cluster.follow_dialect(stop));
             jobs.spawn("source fetches", services.sources.clone(), |sources, stop| sources.run_fetches(stop));
             jobs.spawn("source jobs", services.sources.clone(), |sources, stop| sources.run_jobs(stop));
+            jobs.spawn_resumable("tier watch", services.tiers.clone(), |tiers| tiers.watch());
             jobs.spawn("folder transfers", services.transfers.clone(), |transfers, stop| transfers.run(stop));
             jobs.spawn("team departures", services.teams.clone(), |teams, stop| teams.finish_departures(stop));
             jobs.spawn("drive replication", drive_sync, DriveSyncJob::run);
@@ -241,6 +243,8 @@ impl LocalNode {
         options.device = parts.config.storage.detect_devices.then(|| devices::device_of(&data_dir)).flatten();
         let kind = devices::kind_of(&parts.config, &data_dir);
         options.disk_kind = kind;
+        options.tiers.delete_delay = parts.config.storage.tier_delete_delay;
+        options.tiers.fingerprint = Some(fingerprint(&data_dir));
         if let Some(source) = parts.system.extension().and_then(|extension| extension.external_source()) {
             options.external_source.set(source);
         }

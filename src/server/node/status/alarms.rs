@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use onggi_admin::message::Status;
 use onggi_admin::message::hosts::{Alarm, Severity};
 use onggi_cluster::clock::ClockStatus;
+use onggi_cluster::tiers::TierGauges;
 use onggi_formats::text::counted;
 use onggi_observability::export;
 use onggi_observability::recent::{Finished, unix_ms};
@@ -20,6 +21,7 @@ pub const SAFETY_LOW: &str = "OnggiSafetyLow";
 const FAILURE_MS: u64 = 5 * 60_000;
 const DAY_SECONDS: i64 = 86_400;
 const MAIL_LATE_SECONDS_MAX: u64 = 15 * 60;
+const TIER_STALLED_SECONDS_MAX: u64 = 60 * 60;
 
 /// The inputs of alarms that `Status` does not contain.
 pub struct AlarmInputs {
@@ -31,6 +33,7 @@ pub struct AlarmInputs {
     /// The devices do not allow the aim for disks. That is a warning and no alarm, because it would never end.
     pub has_too_few_devices: bool,
     pub notable: Vec<Finished>,
+    pub tiers: Vec<TierGauges>,
     pub damaged_databases: Vec<String>,
     pub replaced_files: Vec<String>,
     pub mail_late_seconds: u64,
@@ -112,6 +115,17 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
         "OnggiAuditLost",
         &format!("the audit log has lost {} since the start", counted(dropped, "entry", "entries")),
     );
+    let mut fire_for_tiers = |is_firing: fn(&TierGauges) -> bool, severity: Severity, name: &str, finding: &str| {
+        let firing = inputs.tiers.iter().filter(|tier| is_firing(tier));
+        let classes = Vec::from_iter(firing.map(|tier| tier.class.to_string()).collect::<BTreeSet<_>>()).join(", ");
+        let text = format!("the tier of {classes} {finding}: see `onggi admin tier list`");
+        fire(!classes.is_empty(), severity, name, &text);
+    };
+    fire_for_tiers(|tier| tier.is_unreachable, Page, "OnggiTierUnreachable", "does not answer");
+    fire_for_tiers(|tier| tier.damaged_blobs > 0, Page, "OnggiTierDataLost", "has missing or damaged data");
+    fire_for_tiers(|tier| tier.needs_claim, Page, "OnggiTierShared", "may be used by two copies of this store");
+    let is_stuck = |tier: &TierGauges| tier.stalled_seconds > TIER_STALLED_SECONDS_MAX || tier.deletes_refused > 0;
+    fire_for_tiers(is_stuck, Ticket, "OnggiTierStuck", "has moved nothing for an hour, or refuses deletes");
     if let Some(failed) = job_failures::alarm_text() {
         fire(true, Ticket, "OnggiJobFailed", &failed);
     }

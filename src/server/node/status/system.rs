@@ -30,7 +30,7 @@ use crate::disks::local_node::LocalNode;
 use crate::disks::roster::Roster;
 use crate::recovery::damage_log::DamageLog;
 use crate::recovery::survivor::Survivor;
-use crate::status::{alarms, clock, host_reports, waiting, warnings};
+use crate::status::{alarms, clock, host_reports, tiers, waiting, warnings};
 
 /// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
 const START_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -364,6 +364,7 @@ impl System for HostSystem {
             has_two_histories: self.survivor.has_two_histories(),
             has_too_few_devices: cluster_safety.has_too_few_devices,
             notable: self.recent.notable(),
+            tiers: tiers::gauges(&self.roster),
             damaged_databases: self.damaged_databases(),
             replaced_files: self.damage.recent(),
             mail_late_seconds: self.roster.in_use().iter().map(|node| node.services.mail.gauges().late_seconds).sum(),

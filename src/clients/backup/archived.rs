@@ -1,0 +1,118 @@
+//! Finds the blobs that a backup does not need: those on a tier of which a restored version has a local copy.
+//!
+//! Invariant: a blob is left out only if no record reads it, and the backup has every copy that stands for it.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use anyhow::Result;
+use onggi_admin_wire::message::backup::blob_text;
+use onggi_metadata::backup::StoredRow;
+use onggi_metadata::contents::ReferencingRecord;
+use onggi_metadata::id::{BlobId, OwnerKey, UploadId};
+use onggi_metadata::key::{self, BucketKey, BucketSpace, Key, OwnerSpace};
+use onggi_metadata::object::Content;
+
+use crate::repository::Repository;
+
+/// What a content refers to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Body {
+    Blob(BlobId),
+    Parts(BucketSpace, UploadId),
+}
+
+impl Body {
+    fn new(owner: OwnerKey, content: &Content) -> Option<Self> {
+        match *content {
+            Content::Blob { blob, .. } => Some(Self::Blob(blob)),
+            Content::Parts { bucket, upload } => Some(Self::Parts(BucketSpace::new(owner, bucket), upload)),
+            Content::Empty | Content::Inline { .. } | Content::External { .. } => None,
+        }
+    }
+}
+
+/// The references in the records of one user.
+#[derive(Default)]
+struct References {
+    read: BTreeSet<Body>,
+    /// The content and the archived content of each restored version.
+    restored: Vec<(Body, Body)>,
+    parts: BTreeMap<Body, Vec<BlobId>>,
+}
+
+impl References {
+    fn add(&mut self, row: &StoredRow) -> Result<()> {
+        let Some(owner) = OwnerSpace::owner_of(&row.key) else { return Ok(()) };
+        let Some(mut record) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(()) };
+        let is_restored = is_restored(&record);
+        let bodies: Vec<Body> =
+            record.contents().into_iter().filter_map(|(content, _)| Body::new(owner, content)).collect();
+        match (key::parse(&row.key)?, bodies.as_slice()) {
+            (Key::Bucket(space, BucketKey::Part { upload, .. }), &[Body::Blob(blob)]) => {
+                self.parts.entry(Body::Parts(space, upload)).or_default().push(blob);
+            }
+            (_, &[content, archived]) if is_restored => {
+                self.read.insert(content);
+                self.restored.push((content, archived));
+            }
+            _ => self.read.extend(&bodies),
+        }
+        Ok(())
+    }
+
+    fn names(&self, body: Body) -> Vec<String> {
+        let name = |blob: &BlobId| blob_text(blob.without_volume());
+        match body {
+            Body::Blob(blob) => vec![name(&blob)],
+            Body::Parts(..) => self.parts.get(&body).into_iter().flatten().map(name).collect(),
+        }
+    }
+
+    fn unneeded(mut self, unreadable: &HashSet<String>) -> BTreeSet<String> {
+        let mut unread = BTreeSet::new();
+        for (content, archived) in std::mem::take(&mut self.restored) {
+            if self.names(content).iter().any(|name| unreadable.contains(name)) {
+                self.read.insert(archived);
+            }
+            unread.insert(archived);
+        }
+        unread.retain(|body| !self.read.contains(body));
+        let mut unneeded: BTreeSet<String> = unread.iter().flat_map(|body| self.names(*body)).collect();
+        // The parts of an upload in progress have no record that reads them.
+        for body in self.read.iter().chain(self.parts.keys().filter(|body| !unread.contains(*body))) {
+            for name in self.names(*body) {
+                unneeded.remove(&name);
+            }
+        }
+        unneeded
+    }
+}
+
+fn is_restored(record: &ReferencingRecord) -> bool {
+    matches!(record, ReferencingRecord::Version(version) if version.archived().is_some())
+}
+
+pub fn has_restored_version(rows: &[StoredRow]) -> Result<bool> {
+    for row in rows {
+        if ReferencingRecord::read(&row.key, &row.value)?.as_ref().is_some_and(is_restored) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the names of the blobs that these packs, which are all packs of a user, have only as archived content.
+/// `unreadable` names the blobs that the cluster could not deliver.
+pub async fn unneeded_blobs(
+    repository: &Repository,
+    packs: &[String],
+    unreadable: &HashSet<String>,
+) -> Result<BTreeSet<String>> {
+    let mut references = References::default();
+    for pack in packs {
+        for row in repository.pack_rows(pack).await? {
+            references.add(&row)?;
+        }
+    }
+    Ok(references.unneeded(unreadable))
+}
