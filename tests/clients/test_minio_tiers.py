@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError
 
 from endpoint import Endpoint
 from faulty_proxy import Fault, FaultyProxy
@@ -125,7 +126,7 @@ def test_a_takeover_keeps_transitioned_objects_and_never_changes_minios_copies(t
         for key, (body, _) in OBJECTS.items():
             for first in (first for first in (70_000, 5 * MIB - 2) if first < len(body)):
                 assert body_of(new, key, Range=f"bytes={first}-{first + 4}") == body[first : first + 5], key
-        tier.proxy.fail_next(Fault.FLIP_RESPONSE, lambda request: request.method == "GET")
+        tier.proxy.fail_next(Fault.FLIP_RESPONSE, lambda request: request.method == "GET" and "near/" in request.key)
         assert "ETag" in failure(paused, "jars", "warm/plain")["Error"]["Message"]
 
     tier.proxy.go_down()
@@ -198,6 +199,39 @@ def test_a_takeover_survives_a_lost_object_an_odd_name_and_a_tier_that_takes_no_
         assert not tier.objects(of_onggi=True)
         tier.proxy.heal()
         wait_until("the copy has followed its class", lambda: sum(tier.objects(of_onggi=True).values()) > MIB)
+
+
+def test_damage_on_minios_tier_reaches_no_client_in_a_range_or_in_parts(tmp_path, tier):
+    disk, store = tmp_path / "d1", tier.store.boto3()
+    paused, start = on(tmp_path, disk, **SECRETS, **{RATE: "0B"}), on(tmp_path, disk, **SECRETS)
+    sizes = {"cold/whole": 3 * MIB, "cold/parts": 6 * MIB, "cold/later": 6 * MIB + 1, "cold/intact": 6 * MIB + 2}
+    with transitioned(disk, start, tmp_path, tier, {key: (payload(size), {}) for key, size in sizes.items()}):
+        pass
+
+    def flip(key):
+        [name] = [name for name, size in tier.objects(of_onggi=False).items() if size == sizes[key]]
+        body = bytearray(payload(sizes[key]))
+        body[100] ^= 1
+        store.put_object(Bucket=tier.bucket, Key=name, Body=bytes(body))
+
+    def assert_refused(s3, key, **options):
+        with pytest.raises(ClientError, match="do not match its ETag"):
+            s3.get_object(Bucket="jars", Key=key, **options)
+
+    flip("cold/whole")
+    flip("cold/parts")
+    with paused:
+        new = paused.endpoint.boto3()
+        assert body_of(new, "cold/later", Range="bytes=90-109") == payload(sizes["cold/later"])[90:110]
+        flip("cold/later")
+        for key in ["cold/whole", "cold/parts", "cold/later"]:
+            for options in [{"Range": "bytes=90-109"}, {"PartNumber": 1}, {}]:
+                assert_refused(new, key, **options)
+    with start:
+        new = start.endpoint.boto3()
+        wait_for_copy(disk)
+        assert_refused(new, "cold/parts", Range="bytes=90-109")
+        assert body_of(new, "cold/intact") == payload(sizes["cold/intact"])
 
 
 def test_an_import_from_directories_reads_the_tiers(tmp_path, tier):

@@ -23,7 +23,7 @@ from test_replication import wait_until
 
 COLD = "GLACIER_IR"
 INLINE_BYTES_MAX = 32 * KIB
-SETTINGS = [ON_LOOPBACK, "storage.sweep_grace=6s", "storage.sweep_interval=2s", "s3.lifecycle_day=2s"]
+SETTINGS = [ON_LOOPBACK, "storage.sweep_grace=6s", "storage.sweep_interval=2s", "storage.tier_delete_delay=0s", "s3.lifecycle_day=2s"]
 # Compression cannot hide it, because the bytes around it are random.
 CANARY = payload(64, seed=66)
 SECRET = payload(200 * KIB, 1) + CANARY + payload(200 * KIB, 2)
@@ -59,8 +59,9 @@ class Tier:
 
 @pytest.fixture
 def new_tier(stack, tmp_path, other_store):
-    def set_tier(store):
-        server = start(stack, tmp_path / store, *SETTINGS)
+    def set_tier(store, *settings, folder=tmp_path):
+        changed = {setting.partition("=")[0]: setting for setting in [*SETTINGS, *settings]}
+        server = start(stack, folder / store, *changed.values())
         remote = Remote.add(stack, server, other_store(store))
         admin(server, "remote", "tier", COLD, remote.name)
         return Tier(server, remote)

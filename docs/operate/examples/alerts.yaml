@@ -68,6 +68,19 @@ groups:
         expr: sum by (instance) (rate(onggi_requests_total{status="500"}[5m])) > 0
         labels: { severity: page }
         annotations: { summary: "requests end with 500 on {{ $labels.instance }}" }
+      - alert: OnggiTierUnreachable
+        expr: max by (class) (onggi_tier_unreachable) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations: { summary: "the tier of {{ $labels.class }} does not answer, so its objects cannot be read" }
+      - alert: OnggiTierDataLost
+        expr: max by (class) (onggi_tier_damaged_blobs) > 0
+        labels: { severity: page }
+        annotations: { summary: "the tier of {{ $labels.class }} has missing or damaged data: run `onggi admin lost list`" }
+      - alert: OnggiTierShared
+        expr: max by (class) (onggi_tier_needs_claim) > 0
+        labels: { severity: page }
+        annotations: { summary: "the tier of {{ $labels.class }} may be used by two copies of this store: see `onggi admin tier list`" }
   - name: onggi-ticket
     rules:
       - alert: OnggiNodeDown
@@ -145,6 +158,10 @@ groups:
         expr: onggi_mail_late_seconds > 900
         labels: { severity: ticket }
         annotations: { summary: "mail has waited for more than 15 minutes: `onggi admin mail status` says why" }
+      - alert: OnggiTierStuck
+        expr: max by (class) (onggi_tier_stalled_seconds) > 3600 or max by (class) (onggi_tier_deletes_refused) > 0
+        labels: { severity: ticket }
+        annotations: { summary: "the tier of {{ $labels.class }} has moved nothing for an hour, or refuses deletes" }
       - alert: OnggiJobFailed
         expr: increase(onggi_job_failures_total[1h]) > 0
         labels: { severity: ticket }
