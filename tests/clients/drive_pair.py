@@ -30,6 +30,7 @@ class Drive:
         self.session.trust_env = False
         self.session.headers.update(user.headers)
         self.session.verify = str(user.ca_file)
+        self.session.params = {"root": user.root}
 
     def call(self, operation: str, **asked) -> dict:
         answer = self.session.post(f"{self.url}/files/{operation}", json=asked, timeout=60)

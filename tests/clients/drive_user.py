@@ -24,6 +24,8 @@ class DriveUser:
     url: str
     token: str
     ca_file: Path
+    # The space in which the user works instead of their own drive.
+    root: str | None = None
 
     @property
     def host(self) -> str:
@@ -48,6 +50,15 @@ def sign_in(server: Server, name: str) -> DriveUser:
     request = urllib.request.Request(f"{server.web}/oauth2/token", data=urllib.parse.urlencode(form).encode())
     with urllib.request.urlopen(request, context=context, timeout=60) as answer:
         return DriveUser(name, server.web, json.load(answer)["access_token"], server.endpoint.ca_file)
+
+
+def with_space(binary: Path, server: Server, user: DriveUser, space: str, role: str = "manager") -> DriveUser:
+    """Creates a space, and returns the user as its member."""
+    administer(binary, server, "space", "create", space)
+    administer(binary, server, "space", "add", space, user.name, "--role", role)
+    request = urllib.request.Request(f"{user.url}/shared/list", data=b"{}", headers=user.headers)
+    with urllib.request.urlopen(request, context=user.trust(), timeout=60) as answer:
+        return replace(user, root=next(one["root"] for one in json.load(answer)["folders"] if one["name"] == space))
 
 
 def endpoint_of(binary: Path, server: Server, name: str) -> Endpoint:

@@ -96,6 +96,7 @@ def test_history_links_and_members_go_along(binary, server, people):
     administer(binary, server, "team", "delete", "former")
     ana.post("/files/comments/add", path="/plans/sub/a.txt", text="signed today")
     before = history(ana, "/plans/sub/a.txt")
+    shared_before = eve.post("/shared/list")["folders"][0]["root"]
 
     for path, user, status in [("/plans/sub/a.txt", "ben", 409), ("/plans", "ana", 400), ("/plans", "nobody", 404), ("/", "ben", 400)]:
         assert ana.status("/transfers/create", path=path, user=user) == status, (path, user)
@@ -120,6 +121,10 @@ def test_history_links_and_members_go_along(binary, server, people):
     assert (comment["author"], comment["text"]) == ("ana", "signed today")
     assert [item["path"] for item in ana.post("/files/list_trash", limit=9)["items"]] == ["/plans"]
     assert ana.post("/links/list", limit=9)["links"] == []
+    followed = ben.post("/transfers/follow", root=shared_before, **{"from": first["id"]})
+    assert (followed["root"], followed["entry"]["path"]) == (None, "/plans/sub/a.txt")
+    assert eve.post("/transfers/follow", root=shared_before, **{"from": first["id"]})["entry"]["path"] == "/a.txt"
+    assert ana.status("/transfers/follow", **{"from": first["id"]}) == 404, "she has no access there"
     ana.done |= ben.done
     ana.covers("transfers")
 

@@ -8,13 +8,26 @@ import pytest
 import requests
 from tusclient.client import TusClient
 
+from drive_user import sign_up, with_space
+from test_named_keys import BINARY
+
 PIECE = 1 << 20
+
+
+@pytest.fixture(scope="module", params=["drive", "space"])
+def drive_user(drive_server, request):
+    user = sign_up(BINARY, drive_server, f"tus-{request.param}")
+    return with_space(BINARY, drive_server, user, "uploads", "editor") if request.param == "space" else user
+
+
+def collection(user):
+    return f"{user.url}/files/tus/" + (f"?root={user.root}" if user.root else "")
 
 
 @pytest.fixture
 def tus(drive_user, monkeypatch):
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(drive_user.ca_file))
-    return TusClient(f"{drive_user.url}/files/tus/", headers=drive_user.headers)
+    return TusClient(collection(drive_user), headers=drive_user.headers)
 
 
 @pytest.mark.parametrize("checksum", [False, True])
@@ -42,7 +55,7 @@ def test_a_length_that_is_said_before_the_last_piece(drive_user, monkeypatch):
     headers = drive_user.headers | {"Tus-Resumable": "1.0.0"}
     path = base64.b64encode(b"/tus/deferred.txt").decode()
     begin = headers | {"Upload-Defer-Length": "1", "Upload-Metadata": f"path {path}"}
-    begun = requests.post(f"{drive_user.url}/files/tus/", headers=begin, timeout=60)
+    begun = requests.post(collection(drive_user), headers=begin, timeout=60)
     address = begun.headers["Location"]
     for offset, piece, more in [(0, b"one ", {}), (4, b"two ", {"Upload-Length": "13"}), (8, b"three", {})]:
         piece_headers = headers | more | {"Upload-Offset": str(offset), "Content-Type": "application/offset+octet-stream"}
@@ -55,7 +68,7 @@ def test_a_length_that_is_said_before_the_last_piece(drive_user, monkeypatch):
 
 def stored(drive_user, path) -> bytes:
     answer = requests.get(
-        f"{drive_user.url}/files/download", params={"path": path}, headers=drive_user.headers, timeout=60
+        f"{drive_user.url}/files/download", params={"path": path, "root": drive_user.root}, headers=drive_user.headers, timeout=60
     )
     answer.raise_for_status()
     return answer.content
@@ -68,7 +81,7 @@ def test_more_than_was_announced_is_refused_and_the_upload_goes_on(drive_user, m
     path = f"/tus/long {is_chunked}.txt"
     metadata = f"path {base64.b64encode(path.encode()).decode()},is_secret"
     begin = headers | {"Upload-Length": "5", "Upload-Metadata": metadata}
-    address = requests.post(f"{drive_user.url}/files/tus/", headers=begin, timeout=60).headers["Location"]
+    address = requests.post(collection(drive_user), headers=begin, timeout=60).headers["Location"]
 
     def patch(offset, data):
         body = iter([data[:3], data[3:]]) if is_chunked else data
@@ -88,4 +101,4 @@ def test_what_the_protocol_does_not_know_is_refused(drive_user, monkeypatch):
     headers = drive_user.headers | {"Tus-Resumable": "1.0.0", "Upload-Length": "5"}
     name = base64.b64encode(b"3/4.txt").decode()
     for more, status in [({"Upload-Priority": "1"}, 400), ({"Upload-Metadata": f"filename {name}"}, 422)]:
-        assert requests.post(f"{drive_user.url}/files/tus/", headers=headers | more, timeout=60).status_code == status
+        assert requests.post(collection(drive_user), headers=headers | more, timeout=60).status_code == status

@@ -17,7 +17,7 @@ import pytest
 import requests
 
 from drive_pair import Drive
-from drive_user import PASSWORD, endpoint_of, sign_up
+from drive_user import PASSWORD, endpoint_of, sign_up, with_space
 from payload import MIB, describe_tree, payload
 from test_named_keys import BINARY, start
 from test_replication import wait_until
@@ -51,6 +51,12 @@ class Dav:
         self.password = login["appPassword"]
         self.session.auth = name, self.password
 
+    def enter_space(self, role):
+        """From now on, all paths are in a new space."""
+        space = f"of-{self.user.name}"
+        self.user = with_space(BINARY, self.server, self.user, space, role)
+        self.drive, self.url = Drive(self.user), f"{self.url}/Shared%20with%20me/{space}"
+
     def ask(self, method, path, data=None, **headers):
         url = path if "://" in path else self.url + path
         return self.session.request(method, url, data=data, headers={name.replace("_", "-"): value for name, value in headers.items()})
@@ -66,9 +72,20 @@ class Dav:
 
 @pytest.fixture
 def dav(drive_server, request):
-    return Dav(drive_server, request.node.name.removeprefix("test_").replace("_", "-")[:30].strip("-"))
+    """With a role as its parameter, the user works in a space."""
+    role = getattr(request, "param", None)
+    name = request.node.originalname.removeprefix("test_").replace("_", "-")
+    dav = Dav(drive_server, (f"in-{name}" if role else name)[:30].strip("-"))
+    if role:
+        dav.enter_space(role)
+    return dav
 
 
+def also_in_a_space(role="editor"):
+    return pytest.mark.parametrize("dav", [None, role], ids=["drive", "space"], indirect=True)
+
+
+@also_in_a_space()
 def test_litmus(dav, tmp_path):
     command = ["litmus", "-k", f"{dav.url}/", dav.user.name, dav.password]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -123,6 +140,7 @@ def test_rclone_works_in_what_others_share(dav, tmp_path):
     assert list(owner.drive.tree()) == ["/news", "/news/a", "/team", "/team/copied", "/team/copied/a"]
 
 
+@also_in_a_space()
 def test_cadaver(dav, tmp_path):
     (tmp_path / "jar.txt").write_text("glaze")
     (tmp_path / ".netrc").write_text(f"machine 127.0.0.1 login {dav.user.name} password {dav.password}\n")
@@ -225,6 +243,7 @@ def test_what_the_file_managers_of_kde_and_gnome_need(dav):
     assert [">-3<" in answer for answer in answers] == [False, True]
 
 
+@also_in_a_space()
 def test_a_move_with_a_condition_takes_no_newer_contents(dav):
     """Each round lets an upload and a move race. Whichever wins, the move must not take what it has not seen."""
     with ThreadPoolExecutor(4) as pool:
@@ -239,6 +258,7 @@ def test_a_move_with_a_condition_takes_no_newer_contents(dav):
     assert dav.status("MOVE", "/0", Destination=f"{dav.url}/moved", If_Match=tag) == 201
 
 
+@also_in_a_space()
 def test_conditions_and_checksums_hold(dav):
     tag = dav.ask("PUT", "/a", b"first", If_None_Match="*").headers["ETag"]
     assert dav.status("PUT", "/a", b"other", If_None_Match="*") == 412
@@ -272,6 +292,7 @@ def test_a_lock_and_a_property_survive_a_restart_and_the_lock_ends_by_itself(tmp
         wait_until("the lock has ended", lambda: dav.status("DELETE", "/f") == 204)
 
 
+@also_in_a_space()
 def test_chunks_may_come_at_once_and_again(dav):
     transfer = f"{dav.server.web}/remote.php/dav/uploads/{dav.user.name}/t1"
     chunks = [payload(MIB, number) for number in range(3)]
@@ -292,6 +313,7 @@ def test_chunks_may_come_at_once_and_again(dav):
     assert dav.drive.get("/file") == b"".join(chunks)
 
 
+@also_in_a_space()
 def test_the_name_of_a_transfer_may_be_used_again(dav):
     """rclone names a transfer by the path of its file, and the app for Android by its contents."""
     transfer = f"{dav.server.web}/remote.php/dav/uploads/{dav.user.name}/same"

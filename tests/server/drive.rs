@@ -22,6 +22,7 @@ mod mounts;
 mod office;
 mod parallel;
 mod phone_apps;
+pub mod place;
 mod presigned;
 mod resumable;
 mod rewind;

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::drive::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::drive::transfers::date_of;
 use crate::node::{Node, error_of, onggi};
 use crate::until::until;
@@ -252,3 +253,9 @@ async fn changes_arrive_while_both_watch() {
     let output = one.run_sync();
     assert!(String::from_utf8_lossy(&output.stderr).contains("already being synced"));
 }
+
+also_in_a_space!(
+    both_sides_follow_each_other,
+    a_file_that_is_saved_under_other_names_stays_the_same_file,
+    a_changed_byte_of_a_large_file_sends_little
+);

@@ -8,6 +8,7 @@ use md5::{Digest, Md5};
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 const FILE: &str = "/remote.php/dav/files/ana/file";
@@ -55,7 +56,7 @@ async fn chunks_count_as_last_sent_in_the_order_of_their_names() {
 async fn chunks_that_come_at_once_need_the_quota_once() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
-    node.admin_ok(&["user", "quota", "ana", "3MiB"]);
+    place::set_quota(&node, "ana", "3MiB");
     let chunks: Vec<(String, Vec<u8>)> =
         (1..=8).map(|number: u8| (number.to_string(), vec![number; 300_000])).collect();
     let whole: Vec<u8> = chunks.iter().flat_map(|(_, bytes)| bytes.clone()).collect();
@@ -93,3 +94,5 @@ async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
     assert_eq!(ana.send(Method::PUT, first, &from_the_start, Bytes::from_static(b"xyz")).await.status, 201);
     assert_assembles_to(&ana, b"xyz").await;
 }
+
+also_in_a_space!(chunks_count_as_last_sent_in_the_order_of_their_names, a_client_that_resumes_gets_rid_of_stale_chunks);

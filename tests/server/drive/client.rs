@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::place;
 use crate::answer::Answer;
 use crate::http::{send, tls_config};
 use crate::node::Node;
@@ -30,6 +31,7 @@ impl<'n> Client<'n> {
     /// Creates a user and signs in.
     pub async fn for_user(node: &'n Node, user: &str) -> Self {
         node.admin_with_input(&["user", "create", user, "--password-stdin"], PASSWORD);
+        place::create_space(node, user);
         Self::sign_in(node, user).await
     }
 
@@ -39,17 +41,19 @@ impl<'n> Client<'n> {
         let headers = [("content-type", "application/x-www-form-urlencoded")];
         let answer = client.send(Method::POST, "/oauth2/token", &headers, form.into()).await;
         client.token = answer.ok()["access_token"].as_str().unwrap().to_owned();
+        place::enter_space(&client, user).await;
         client
     }
 
     pub async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: Bytes) -> Answer {
-        let url = if path.starts_with('/') { format!("{}{path}", self.node.web) } else { path.to_owned() };
+        let path = place::address(&self.token, path);
+        let url = if path.starts_with('/') { format!("{}{path}", self.node.web) } else { path };
         let mut request = Request::builder().method(method).uri(url);
         if !self.token.is_empty() {
             request = request.header("authorization", format!("Bearer {}", self.token));
         }
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, place::address(&self.token, value));
         }
         // Hyper omits this header for an empty body.
         request = request.header("content-length", body.len());
@@ -69,7 +73,7 @@ impl<'n> Client<'n> {
     pub async fn begin_download(&self, path: &str) -> Incoming {
         let tls = tls_config(&[&self.node.authority()]);
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
-        let request = Request::get(format!("{}{path}", self.node.web))
+        let request = Request::get(format!("{}{}", self.node.web, place::address(&self.token, path)))
             .header("authorization", format!("Bearer {}", self.token))
             .body(Full::<Bytes>::default())
             .unwrap();

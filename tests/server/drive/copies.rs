@@ -6,6 +6,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::client::{Client, path_of};
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 use crate::until::until;
 
@@ -114,3 +115,5 @@ async fn a_copy_is_atomic() {
     }
     assert_eq!(paths_below(&ana, &killed).await.len(), ENTRIES);
 }
+
+also_in_a_space!(a_copy_is_atomic);

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 use crate::s3_client::pattern;
 
@@ -82,3 +83,9 @@ async fn a_file_is_stored_only_if_it_matches_what_its_upload_declared() {
     let metadata = ana.call("/files/metadata", json!({ "path": "/big.bin" })).await.ok();
     assert_eq!(metadata["rev"], file["rev"]);
 }
+
+also_in_a_space!(
+    stored_ranges_are_not_sent_again,
+    only_existing_ranges_can_be_copied,
+    a_file_is_stored_only_if_it_matches_what_its_upload_declared
+);

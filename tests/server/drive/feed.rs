@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::client::{Client, path_of};
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -125,3 +126,9 @@ async fn a_disabled_user_gets_no_more_changes() {
     // Otherwise the stream would end after a quarter of an hour.
     timeout(PATIENCE, events.collect()).await.expect("the stream ends").unwrap();
 }
+
+also_in_a_space!(
+    a_listing_and_its_changes_are_the_state,
+    a_long_poll_is_woken_by_a_change,
+    a_disabled_user_gets_no_more_changes
+);

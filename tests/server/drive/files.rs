@@ -5,15 +5,17 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::client::Client;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 #[tokio::test]
 async fn a_file_and_its_revisions() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
+    let device = place::device_of("ana", "laptop");
     let first = ana.put("/A/b.txt", "", b"one").await.ok();
     assert_eq!((first["path"].as_str(), first["size"].as_u64()), (Some("/A/b.txt"), Some(3)));
-    assert_eq!((first["author"].as_str(), first["device"].as_str()), (Some("ana"), Some("laptop")));
+    assert_eq!((first["author"].as_str(), first["device"].as_str()), (Some("ana"), Some(&*device)));
     // An upload conflicts with an existing file only if the contents differ.
     assert_eq!(ana.put("/a/B.TXT", "", b"one").await.ok()["rev"], first["rev"]);
     assert_eq!(ana.put("/A/b.txt", "", b"two").await.error(), (409, "exists".into()));
@@ -23,7 +25,7 @@ async fn a_file_and_its_revisions() {
     assert_eq!(stale.error(), (409, "stale_revision".into()));
     assert_eq!(stale.json()["error"]["head_rev"], second["rev"]);
     let copy = ana.put("/A/b.txt", &format!("&mode=update&rev={rev}&autorename=true"), b"three").await.ok();
-    assert!(copy["name"].as_str().unwrap().starts_with("b (conflicted copy laptop 20"), "{copy}");
+    assert!(copy["name"].as_str().unwrap().starts_with(&format!("b (conflicted copy {device} 20")), "{copy}");
     let numbered = ana.put("/A/b.txt", "&autorename=true", b"four").await.ok();
     assert_eq!(numbered["name"], "b (1).txt");
 
@@ -199,3 +201,12 @@ async fn names_and_claims_that_are_refused() {
     assert_eq!(wrong.error(), (400, "invalid".into()));
     assert_eq!(ana.paths("").await, Vec::<String>::new());
 }
+
+also_in_a_space!(
+    a_file_and_its_revisions,
+    a_deleted_file_has_its_revisions_still,
+    range_and_conditional_downloads,
+    a_browser_revalidates_and_another_file_never_matches_its_etag,
+    a_multipart_body_carries_metadata_and_contents,
+    names_and_claims_that_are_refused
+);

@@ -4,6 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::client::{Client, path_of};
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 /// Follows the cursor in pages of two, and returns the items of the field `list`.
@@ -146,3 +147,5 @@ async fn a_search_takes_kinds_and_dates() {
         assert_eq!(ana.call("/files/search", wrong).await.error(), (400, "invalid".into()));
     }
 }
+
+also_in_a_space!(activity_lists_the_changes_in_a_folder_and_nothing_else, a_search_takes_kinds_and_dates);

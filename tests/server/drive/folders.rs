@@ -5,6 +5,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 #[tokio::test]
@@ -59,3 +60,5 @@ async fn a_folder_is_deleted_as_it_was_seen() {
     ana.call("/files/delete", delete(&now["etag"])).await.ok();
     assert_eq!(ana.paths("").await, Vec::<String>::new());
 }
+
+also_in_a_space!(folders_move_copy_and_come_back_whole, a_folder_is_deleted_as_it_was_seen);

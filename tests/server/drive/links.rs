@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 use crate::until::until;
 
@@ -285,7 +286,7 @@ async fn a_visitors_pieces_keep_to_the_role_and_the_quota() {
     assert_eq!(dropper.client.send(Method::DELETE, &given_up, &[], Bytes::new()).await.status.as_u16(), 499);
     assert_eq!(dropper.client.put_piece(&given_up, &bytes, 0, 3_000_000).await.error().0, 404);
 
-    node.admin_ok(&["user", "quota", "ana", "5000000"]);
+    place::set_quota(&node, "ana", "5000000");
     let large = [("x-upload-content-length", "3000000")];
     let refused = dropper.send(Method::POST, begin, &large, Bytes::new()).await;
     assert_eq!(refused.error(), (507, "quota_exceeded".into()));
@@ -299,3 +300,9 @@ async fn a_visitors_pieces_keep_to_the_role_and_the_quota() {
     let refused = dropper.client.put_piece(&session, &bytes, 0, 3_000_000).await;
     assert_eq!(refused.error(), (507, "quota_exceeded".into()));
 }
+
+also_in_a_space!(
+    a_link_shows_what_was_shared_and_nothing_else,
+    a_visitor_sends_a_large_file_in_pieces,
+    a_visitors_pieces_keep_to_the_role_and_the_quota
+);

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use super::client::Client;
 use crate::accounts::web::form;
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 const COLLABORA: &str = "x-cool-wopi-timestamp";
@@ -123,7 +124,11 @@ async fn a_save_replaces_only_what_the_editor_has_seen() {
     assert_eq!(open.save(ONLYOFFICE, "third").await, 200);
     assert_eq!(contents(&ana).await, ["third"]);
     let history = ana.call("/files/list_revisions", json!({ "path": "/f/b.odt" })).await.ok().to_string();
-    assert_eq!(history.matches(r#""device":"office""#).count(), 2, "{history}");
+    assert_eq!(
+        history.matches(&format!(r#""device":"{}""#, place::device_of("ana", "office"))).count(),
+        2,
+        "{history}"
+    );
 
     ana.put("/f/b.odt", "&mode=overwrite", b"of the laptop").await.ok();
     assert_eq!([open.save(COLLABORA, "fourth").await, open.save(COLLABORA, "fifth").await], [200; 2]);
@@ -202,3 +207,5 @@ async fn without_an_editor_nothing_is_offered() {
     assert_eq!(get(&ana, "/files/office/types").await.ok(), json!({ "endings": [] }));
     assert_eq!(get(&ana, "/files/office?path=/a.odt").await.status, 501);
 }
+
+also_in_a_space!(a_save_replaces_only_what_the_editor_has_seen);

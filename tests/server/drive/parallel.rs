@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::client::{Client, session_path};
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 use crate::s3_client::pattern;
 
@@ -125,3 +126,8 @@ async fn pieces_that_cannot_be_assembled_are_refused_at_once() {
     assert_eq!(other.error().0, 400, "the contents differ from the announced hash");
     assert_eq!(ana.call("/files/list", json!({})).await.ok()["entries"], json!([]));
 }
+
+also_in_a_space!(
+    pieces_in_any_order_make_a_file_once_even_across_a_crash,
+    pieces_that_cannot_be_assembled_are_refused_at_once
+);

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 const MIB: usize = 1 << 20;
@@ -113,7 +114,7 @@ async fn an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start()
     for wrong in [json!({ "size": null }), json!({ "part_size": 1 }), json!({ "path": null }), json!({ "mode": "x" })] {
         assert_eq!(begin(wrong.clone()).await.error(), (400, "invalid".into()), "{wrong}");
     }
-    node.admin_ok(&["user", "quota", "ana", "1MiB"]);
+    place::set_quota(&node, "ana", "1MiB");
     // The user of a token is cached for a second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(begin(json!({ "size": 2 * MIB })).await.error(), (507, "quota_exceeded".into()));
@@ -132,3 +133,8 @@ async fn an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start()
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(put(&node, &url(&last, 1), b"0123456789").await.status, 403, "a disabled user cannot use a URL either");
 }
+
+also_in_a_space!(
+    parts_go_to_s3_and_become_a_file,
+    an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start
+);

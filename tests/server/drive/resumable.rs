@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 use crate::s3_client::pattern;
 use crate::until::until;
@@ -100,3 +101,5 @@ async fn send_truncated(client: &Client<'_>, session: &str, sent: &[u8]) {
     socket.flush().await.unwrap();
     drop(socket);
 }
+
+also_in_a_space!(pieces_make_a_file_once, an_aborted_upload_is_gone);

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 
 use super::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 /// Returns the current time. Times have a resolution of milliseconds, so the pauses keep other events clearly before or
@@ -83,3 +84,5 @@ async fn entries_that_cannot_be_rewound_are_reported() {
     assert_eq!(refused(json!({ "to": now, "path": "/nowhere", "preview": true })).await, (404, "not_found".into()));
     assert_eq!(refused(json!({ "to": now, "cursor": "x" })).await, (400, "invalid".into()));
 }
+
+also_in_a_space!(a_drive_is_rewound_and_the_rewind_is_undone, entries_that_cannot_be_rewound_are_reported);

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::also_in_a_space;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
 
 const RED: Rgb<u8> = Rgb([255, 0, 0]);
@@ -286,3 +287,5 @@ async fn a_thumbnail_outlasts_a_restart_but_not_its_file() {
     crate::until::until("that of the purged file is gone", async || kept().len() == 1).await;
     assert!(kept() == of_a, "a thumbnail that is made again is encrypted with another nonce");
 }
+
+also_in_a_space!(pictures_are_made_small_and_upright, a_cached_thumbnail_needs_the_rights_of_its_file);

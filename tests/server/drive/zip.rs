@@ -8,6 +8,7 @@ use serde_json::json;
 use super::client::Client;
 use super::links::{Visitor, share};
 use crate::answer::Answer;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 /// A size that exceeds all sockets and buffers between a disk and a client.
@@ -132,3 +133,10 @@ async fn chosen_entries_are_one_archive() {
     assert_eq!(zip("&only=a.txt&only=private.txt").await.error(), (404, "not_found".into()));
     assert_eq!(zip("&only=../private.txt").await.error(), (422, "name_invalid".into()));
 }
+
+also_in_a_space!(
+    a_folder_is_one_archive,
+    an_archive_is_a_snapshot_of_the_time_of_its_request,
+    a_visitor_gets_a_folder_as_one_download,
+    chosen_entries_are_one_archive
+);

@@ -11,6 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::drive::client::PASSWORD;
+use crate::drive::place;
 use crate::node::{Node, error_of, onggi};
 
 const HIDDEN: &str = ".onggi-sync";
@@ -19,6 +20,8 @@ pub struct Machine {
     home: Rc<TempDir>,
     dir: PathBuf,
     name: String,
+    /// The space that is synced instead of the user's own drive.
+    space: Option<String>,
 }
 
 impl Machine {
@@ -31,7 +34,7 @@ impl Machine {
         let home = Rc::new(TempDir::new().unwrap());
         let dir = home.path().join("synced");
         fs::create_dir(&dir).unwrap();
-        let machine = Self { home, dir, name: name.to_owned() };
+        let machine = Self { home, dir, name: name.to_owned(), space: place::space_of(user) };
         let mut login = machine.command();
         login.args(["login", address, "--user", user, "--password-stdin", "--device", name, "--ca"]);
         login.arg(node.authority()).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -43,13 +46,21 @@ impl Machine {
 
     /// Returns a machine with the same folder and sync state, as after a restart.
     pub fn with_state_of(other: &Self) -> Self {
-        Self { home: Rc::clone(&other.home), dir: other.dir.clone(), name: other.name.clone() }
+        Self {
+            home: Rc::clone(&other.home),
+            dir: other.dir.clone(),
+            name: other.name.clone(),
+            space: other.space.clone(),
+        }
     }
 
     /// Returns an `onggi drive` command that is signed in.
     pub fn command(&self) -> Command {
         let mut command = onggi();
         command.args(["drive", "--json", "--home"]).arg(self.home());
+        if let Some(space) = &self.space {
+            command.args(["--in", space]);
+        }
         command
     }
 

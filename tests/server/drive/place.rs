@@ -1,0 +1,86 @@
+//! Runs a test of the drive a second time in a team space. There, each user manages a space of their own, and their
+//! clients send every request for the drive to that space.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use serde_json::json;
+
+use super::client::Client;
+use crate::node::Node;
+
+/// The routes that take `root`.
+const ROOTED: [&str; 4] = ["/files/", "/links/", "/members/", "/account?"];
+
+thread_local! {
+    /// The user and the root of their space, by access token. It is `None` in a test of the user's own drive. A test runs
+    /// on one thread.
+    static SPACES: RefCell<Option<HashMap<String, (String, String)>>> = const { RefCell::new(None) };
+}
+
+/// Adds the module `in_a_space`, which repeats these tests.
+macro_rules! also_in_a_space {
+    ($($test:ident),+ $(,)?) => {
+        mod in_a_space {
+            $(
+                #[test]
+                fn $test() {
+                    crate::drive::place::run_in_a_space(super::$test);
+                }
+            )+
+        }
+    };
+}
+pub(crate) use also_in_a_space;
+
+pub fn run_in_a_space(test: fn()) {
+    SPACES.set(Some(HashMap::new()));
+    test();
+    SPACES.set(None);
+}
+
+/// Returns the name of the space in which a user works, if the test runs in a space.
+pub fn space_of(user: &str) -> Option<String> {
+    SPACES.with_borrow(Option::is_some).then(|| format!("of-{user}"))
+}
+
+/// Returns the name under which a user's device appears in the history.
+pub fn device_of(user: &str, device: &str) -> String {
+    space_of(user).map_or_else(|| device.to_owned(), |_| format!("{user}'s {device}"))
+}
+
+pub fn set_quota(node: &Node, user: &str, quota: &str) {
+    match space_of(user) {
+        Some(space) => node.admin_ok(&["space", "quota", &space, quota]),
+        None => node.admin_ok(&["user", "quota", user, quota]),
+    };
+}
+
+pub(super) fn create_space(node: &Node, user: &str) {
+    if let Some(space) = space_of(user) {
+        node.admin_ok(&["space", "create", &space]);
+        node.admin_ok(&["space", "add", &space, user, "--role", "manager"]);
+    }
+}
+
+pub(super) async fn enter_space(client: &Client<'_>, user: &str) {
+    let Some(space) = space_of(user) else { return };
+    let shared = client.call("/shared/list", json!({})).await.ok();
+    let found = shared["folders"].as_array().unwrap().iter().find(|folder| folder["name"] == space).unwrap();
+    let place = (user.to_owned(), found["root"].as_str().unwrap().to_owned());
+    SPACES.with_borrow_mut(|spaces| spaces.as_mut().unwrap().insert(client.token.clone(), place));
+}
+
+/// Returns an address of the user's own drive as the same address in their space.
+pub fn address(token: &str, path: &str) -> String {
+    let Some((user, root)) = SPACES.with_borrow(|spaces| spaces.as_ref()?.get(token).cloned()) else {
+        return path.to_owned();
+    };
+    let with_query = if path.contains('?') { format!("{path}&") } else { format!("{path}?") };
+    let takes_root = ROOTED.iter().any(|route| with_query.starts_with(route)) && path != "/files/office/types";
+    if takes_root && !path.contains("root=") {
+        return format!("{with_query}root={root}");
+    }
+    let drive = format!("/remote.php/dav/files/{user}/");
+    path.replacen(&drive, &format!("{drive}Shared%20with%20me/of-{user}/"), 1)
+}
