@@ -22,7 +22,7 @@ mkdirSync(room, { recursive: true })
 for (const name of ['package.json', 'package-lock.json']) copyFileSync(join(here, name), join(room, name))
 execFileSync('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd: room, stdio: ['ignore', 'ignore', 'inherit'] })
 
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'factors', 'sharing', 'teams', 'spaces', 'comments', 'giving', 'buckets', 'operators', 'directory', 'mail', 'access', 'cluster', 'remotes']
+const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'account', 'factors', 'sharing', 'teams', 'spaces', 'teamwork', 'comments', 'giving', 'buckets', 'operators', 'directory', 'mail', 'access', 'cluster', 'remotes']
 const named = process.argv.slice(2)
 const suites = named.length > 0 ? named : all
 const passed = [

@@ -457,8 +457,7 @@ for (const [device, options] of Object.entries({ phone: { viewport: { width: 390
     await page.waitForSelector('h2:text-is("Lifecycle")')
     await look('the settings of a bucket')
     if (device === 'phone') {
-      await page.click('nav >> text=More')
-      await page.click('dialog >> text=Devices')
+      await person.opensSetting('Devices')
       await page.waitForSelector('text=App passwords')
     }
     person.isContent()

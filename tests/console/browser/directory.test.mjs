@@ -39,7 +39,7 @@ stage((set) => ({ node, browser } = set), { settings: [`ldap.servers=${url}`, 'l
 test('a person of the directory signs in, and an admin looks them up', async () => {
   const person = await browser.person()
   await person.signIn(node, kim)
-  await person.page.click('nav >> text=Devices')
+  await person.opensSetting('Password')
   await person.card('Password').getByText('Change it there.').waitFor()
   assert.equal(await person.card('Password').locator('input').count(), 0)
   await person.context.close()

@@ -17,8 +17,7 @@ test('a passkey opens the page and lets an app in, each time anew', async () => 
   // Browsers make no passkeys for an IP address.
   const web = node.web.replace('127.0.0.1', 'localhost')
   await ana.signIn({ web }, user)
-  await page.click('nav >> text=Devices')
-  await ana.card('Password').getByLabel('Current password').waitFor()
+  await ana.opensSetting('Second factor')
   await ana.clicks('Add a second factor')
   await page.fill('dialog input[type=password]', user.password)
   await ana.clicks('Continue')
@@ -28,7 +27,7 @@ test('a passkey opens the page and lets an app in, each time anew', async () => 
   await ana.clicks('I have saved them')
   await page.waitForSelector('text=10 left')
 
-  await page.click('nav >> text=Sign out')
+  await ana.signOut()
   await ana.enter(user, 'text=Use a passkey')
   await ana.checkAccessibility('the second step')
   const sent = page.waitForRequest((request) => request.postData()?.includes('clientDataJSON'))

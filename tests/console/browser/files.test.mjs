@@ -211,6 +211,8 @@ const pages = {
   shared: 'text=You have no shared links',
   trash: '[role=row][aria-rowindex="2"]',
   devices: 'main li',
+  'settings/password': 'main form',
+  mentions: 'text=When somebody writes @',
   connect: 'pre:has-text("ana--drive")',
   'search?q=note': '[role=row][aria-rowindex="2"]',
   docs: 'h1',

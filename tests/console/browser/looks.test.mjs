@@ -31,7 +31,7 @@ async function isLight(page, name) {
 }
 
 const onBoth = ['text=Upload files', '[type=search]', 'nav >> text=Files', 'nav >> text=Recent', 'nav >> text=Photos', '[role=gridcell].modified', '[role=row] >> text=seen.txt', '[aria-label="Select seen.txt"]']
-const ofAccount = ['text=/ used$/', 'select[aria-label=Theme]', 'text=Sign out']
+const ofAccount = ['text=/ used$/', 'text=Password', 'select', 'text=Sign out']
 
 test('there is something to see', async () => {
   await ana.page.setInputFiles('input[data-role=files]', { name: 'seen.txt', mimeType: 'text/plain', buffer: Buffer.from('seen') })
@@ -43,7 +43,7 @@ for (const colorScheme of ['light', 'dark']) {
     const person = await browser.person({ colorScheme })
     await person.signIn(node, user)
     await person.sees('seen.txt')
-    for (const selector of [...onBoth, 'nav >> text=Trash', ...ofAccount]) await isSeen(person.page, selector)
+    for (const selector of [...onBoth, 'nav >> text=Trash', 'text=/ used$/', '[aria-label=Account]']) await isSeen(person.page, selector)
     assert.equal(await isLight(person.page, `desk ${colorScheme}`), colorScheme === 'light')
     await person.context.close()
   })
@@ -60,7 +60,7 @@ for (const colorScheme of ['light', 'dark']) {
     await person.page.click('[aria-label=Account]')
     for (const selector of ofAccount) await isSeen(person.page, `dialog >> ${selector}`)
     await person.checkAccessibility('the account on a phone')
-    await person.page.selectOption('dialog select', colorScheme === 'light' ? 'dark' : 'light')
+    await person.page.getByLabel('Theme').selectOption(colorScheme === 'light' ? 'dark' : 'light')
     await person.page.click('dialog [aria-label=Close]')
     assert.equal(await isLight(person.page, `phone ${colorScheme}, the other way`), colorScheme !== 'light')
     await person.context.close()

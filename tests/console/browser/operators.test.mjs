@@ -190,7 +190,7 @@ test('a quota is shown in the unit in which it was set, and saving does not chan
     assert.deepEqual([await page.inputValue('dialog input'), await page.inputValue('dialog select')], shown)
     assert.equal((await save()).quota_bytes, quota_bytes)
   }
-  await page.waitForSelector('dialog >> text=0 B of 15 GiB used')
+  await page.waitForSelector('dialog >> text=0 B of 16 GB used')
   await page.selectOption('dialog select', 'TB')
   assert.equal((await save()).quota_bytes, 15e12)
   root.isContent()
@@ -294,9 +294,38 @@ test('what the page cannot put in a line is shown as it is', async () => {
   await root.context.close()
 })
 
+test('a broker becomes a target, with its options and without showing its password', async (t) => {
+  const broker = createServer().listen(0, '127.0.0.1')
+  t.after(() => broker.close())
+  await once(broker, 'listening')
+  const root = await browser.person()
+  const { page } = root
+  await root.signIn(node, { name: 'root', password: rootPassword })
+  await page.goto(`${node.web}/server`)
+  const card = root.card('Targets of events')
+  await card.getByLabel('Name of the target').fill('sensors')
+  await card.getByLabel('Its address').fill(`mqtt://127.0.0.1:${broker.address().port}`)
+  for (const [label, text] of [['Topic', 'kilns/events'], ['User name', 'onggi'], ['Password', 'of the broker']]) await card.getByLabel(label).fill(text)
+  await card.getByLabel('QoS').selectOption('2')
+  await root.checkAccessibility('a broker')
+  await root.clicks('Add target')
+  await card.getByText('sensors:mqtt').waitFor()
+  const { targets } = await root.asks(node, 'GET', '/admin/v1/notification-targets')
+  assert.deepEqual(targets.find(({ kind }) => kind === 'mqtt').options, { topic: 'kilns/events', username: 'onggi', qos: '2' })
+
+  await root.asks(node, 'POST', '/account/buckets', { name: 'sensed' })
+  await page.goto(`${node.web}/buckets/sensed?settings`)
+  await root.card('Events').getByLabel('Name of the target').fill('sensors:mqtt')
+  await root.card('Events').getByRole('button', { name: 'Save', exact: true }).click()
+  await page.getByRole('button', { name: 'Events: on' }).waitFor()
+  assert.match(await (await page.request.get(`${node.web}/account/buckets/sensed/settings/notification`)).text(), /:sensors:mqtt</)
+  root.isContent()
+  await root.context.close()
+})
+
 test('a password for a phone is read by its camera', async () => {
   const { page } = ana
-  await page.click('nav >> text=Devices')
+  await ana.opensSetting('Devices')
   await page.fill('label:has-text("Description") + input', 'phone')
   await page.click('button:text-is("Create")')
   const password = await scanned(page)

@@ -25,20 +25,15 @@ async function begin(path, answer) {
   return node.web + (await begun.jsonValue())
 }
 
-async function signOut() {
-  await ana.page.click('nav >> text=Sign out')
-  await ana.page.waitForSelector('input[name=username]')
-}
-
 test('who comes next finds nothing of who was there before, and who comes back does', async () => {
   node.takeIn(bob)
   const session = await begin(large('secret.bin', 20))
   await ana.page.waitForSelector('text=secret.bin')
-  await signOut()
+  await ana.signOut()
   held = false
   await ana.enter(bob)
   assert.equal(await ana.page.locator('text=secret.bin').count(), 0)
-  await signOut()
+  await ana.signOut()
   await ana.enter(user)
   await ana.page.waitForSelector('text=Interrupted')
 
@@ -54,7 +49,7 @@ test('what an app shared and nobody saw goes with whoever signs out', async () =
     const cache = await caches.open('onggi.shared')
     await cache.put('/share-target/1/secret.txt', new Response('secret'))
   })
-  await signOut()
+  await ana.signOut()
   assert.equal(await ana.page.evaluate(() => caches.has('onggi.shared')), false)
   await ana.enter(user)
 })

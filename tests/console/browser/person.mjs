@@ -83,6 +83,26 @@ export class Person {
     await ((await dialogs.count()) > 0 ? dialogs.last() : this.page).getByRole('button', { name, exact: true }).click()
   }
 
+  /** Opens one of the settings in the menu of the account. */
+  async opensSetting(name) {
+    await this.clicks('Account')
+    await this.page.locator('dialog').getByRole('link', { name }).click()
+  }
+
+  async signOut() {
+    await this.clicks('Account')
+    await this.clicks('Sign out')
+    await this.page.waitForSelector('input[name=username]')
+  }
+
+  /** Calls the API with the session's token against CSRF, as the page does. Returns the document of the answer. */
+  async asks(node, method, path, data) {
+    const { csrf } = await (await this.page.request.get(`${node.web}/console/session`)).json()
+    const answer = await this.page.request.fetch(node.web + path, { method, data, headers: { 'X-Onggi-CSRF': csrf } })
+    assert.ok(answer.ok(), await answer.text())
+    return JSON.parse((await answer.text()) || '{}')
+  }
+
   sees(name) {
     return this.row(name).waitFor()
   }

@@ -4,8 +4,8 @@ import { test } from 'node:test'
 import { measured } from './picture.mjs'
 import { stage } from './stage.mjs'
 
-let node, ana
-stage((set) => ({ node, ana } = set))
+let node, browser, ana
+stage((set) => ({ node, browser, ana } = set))
 
 const give = (...files) => ana.page.setInputFiles('input[data-role=files]', files)
 const shows = (ask) => ana.page.waitForFunction(ask)
@@ -243,6 +243,25 @@ test('a guessed encoding is edited only when it is confirmed, and stays if it ha
     assert.equal(await saveWith(more), saved)
   }
   await ana.page.waitForSelector('text=“sjis.txt” was saved as UTF-8.')
+})
+
+test('a link and a bucket read a text as the drive does', async () => {
+  const text = '옹기는 숨을 쉬는 그릇입니다'
+  const content = Buffer.from('bfcbb1e2b4c220bcfbc0bb20bdacb4c220b1d7b8a9c0d4b4cfb4d9', 'hex')
+  await ana.asks(node, 'POST', '/files/upload?path=/old/cp949.txt', content)
+  const { url } = await ana.asks(node, 'POST', '/links/create', { path: '/old', role: 'view' })
+  const visitor = await browser.person()
+  await visitor.page.goto(url)
+  await visitor.row('cp949.txt').locator('.label').click()
+  await visitor.page.getByText(text).waitFor()
+  visitor.isContent()
+  await visitor.context.close()
+
+  await ana.page.goto(`${node.web}/buckets/ana--drive?folder=old/`)
+  await ana.row('cp949.txt').locator('.label').click()
+  await ana.clicks('Preview')
+  await ana.page.getByText(text).waitFor()
+  await ana.page.goto(`${node.web}/drive`)
 })
 
 test('a save keeps the byte order mark and each line end, and damaged text needs another encoding', async () => {

@@ -129,6 +129,7 @@ test('a folder that two people have, until one leaves', async () => {
 
   await person.page.click('nav >> text=Shared with me')
   await person.page.getByLabel('Leave for bob').click()
+  await person.clicks('Leave')
   await person.page.waitForSelector('text=Nothing is shared with you')
   ana.isContent()
   person.isContent()

@@ -35,15 +35,7 @@ async function adds(person, name, role) {
 async function enters(person, space) {
   await person.page.goto(`${node.web}/drive`)
   await person.page.getByRole('link', { name: space, exact: true }).click()
-  await person.page.getByText(`bucket ${space}--drive`).waitFor()
-}
-
-/** Sends the session's token against CSRF, as the page does. */
-async function asks(person, method, path, data) {
-  const { csrf } = await (await person.page.request.get(`${node.web}/console/session`)).json()
-  const answer = await person.page.request.fetch(node.web + path, { method, data, headers: { 'X-Onggi-CSRF': csrf } })
-  assert.ok(answer.ok(), await answer.text())
-  return answer
+  await person.page.getByRole('region', { name: `Space ${space}` }).getByText('used').waitFor()
 }
 
 function webdav(method, name, data) {
@@ -75,7 +67,7 @@ test('they work in the browser and in WebDAV', async () => {
   await enters(bob, 'sales')
   await bob.page.setInputFiles('input[data-role=files]', { name: 'offer.txt', mimeType: 'text/plain', buffer: Buffer.from('ten jars') })
   await bob.hasUploaded('offer.txt')
-  davPassword = (await (await asks(bob, 'POST', '/account/app_passwords', { name: 'laptop' })).json()).password
+  davPassword = (await bob.asks(node, 'POST', '/account/app_passwords', { name: 'laptop' })).password
   assert.equal((await webdav('PUT', 'prices.txt', 'one jar')).status(), 201)
   assert.equal((await webdav('DELETE', 'offer.txt')).status(), 204)
   await bob.clicks('Trash')
@@ -110,7 +102,7 @@ test('a copy in a space shows how far it is', async () => {
 })
 
 test('one leaves and has no way in, and the team keeps every file', async () => {
-  await asks(root, 'DELETE', '/admin/v1/users/bob?with_files=true')
+  await root.asks(node, 'DELETE', '/admin/v1/users/bob?with_files=true')
   assert.equal((await webdav('GET', 'prices.txt')).status(), 401)
   await bob.page.reload()
   await bob.page.waitForSelector('input[name=username]')

@@ -21,8 +21,6 @@ export default defineConfig({
     cssTarget: ['chrome123', 'firefox120', 'safari17.5'],
     // Data URIs would need a wider content security policy.
     assetsInlineLimit: 0,
-    // In kB. The detector of encodings is this large; only text that is not Unicode loads it.
-    chunkSizeWarningLimit: 1200,
     modulePreload: { polyfill: false },
   },
 })

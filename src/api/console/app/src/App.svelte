@@ -61,8 +61,10 @@
       {#await import('./pages/WithMe.svelte') then { default: WithMe }}<WithMe />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'shared'}
       {#await import('./pages/Shared.svelte') then { default: Shared }}<Shared />{:catch error}{@render failed(error)}{/await}
-    {:else if route.page === 'devices'}
-      {#await managing(import('./pages/Devices.svelte')) then { default: Devices }}<Devices {user} />{:catch error}{@render failed(error)}{/await}
+    {:else if route.page === 'mentions'}
+      {#await managing(import('./pages/Mentions.svelte')) then { default: Mentions }}<Mentions />{:catch error}{@render failed(error)}{/await}
+    {:else if route.page === 'account'}
+      {#await managing(import('./pages/Account.svelte')) then { default: Account }}<Account {user} tab={route.tab} />{:catch error}{@render failed(error)}{/await}
     {:else if (route.page === 'server' || route.page === 'overview') && !admin}
       <Page title={t('nav_server')}><p role="alert">{t('server_denied')}</p></Page>
     {:else if route.page === 'overview'}

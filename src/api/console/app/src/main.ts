@@ -4,8 +4,8 @@ import './style/base.css'
 import App from './App.svelte'
 import { theme } from './app/theme.svelte'
 import { listenToApps } from './upload/shared'
-import { chooseLanguage } from './words/words'
+import { loadLanguage } from './words/words'
 
 theme.apply()
 listenToApps()
-void chooseLanguage().then(() => mount(App, { target: document.body }))
+void loadLanguage().then(() => mount(App, { target: document.body }))

@@ -10,6 +10,9 @@ export const revokeDevice = (id: string) => request('DELETE', '/account/sessions
 export const appPasswords = async () => (await request('GET', '/account/app_passwords')).app_passwords
 export const createAppPassword = (name: string) => request('POST', '/account/app_passwords', { body: { name } })
 export const revokeAppPassword = (id: string) => request('DELETE', '/account/app_passwords/{id}', { path: { id } })
+export const sshKeys = () => request('GET', '/account/ssh_keys')
+export const addSshKey = (key: string) => request('POST', '/account/ssh_keys', { body: { key } })
+export const removeSshKey = (id: string) => request('DELETE', '/account/ssh_keys/{id}', { path: { id } })
 export const changePassword = (old: string, next: string, second?: Second) => request('POST', '/account/password', { body: { old, new: next, ...second } })
 
 export const accessKeys: KeyDoor = {

@@ -38,9 +38,9 @@ export type Target = AdminSchema['NotificationTarget']
 
 const TARGETS = '/admin/v1/notification-targets'
 export const targets = async () => (await call<AdminSchema['NotificationTargets']>('GET', TARGETS)).targets
-/** Replaces the address and the token of a target that has this name. */
+/** Replaces a target of the same name and kind. */
 export const addTarget = (target: AdminSchema['AddNotificationTarget']) => call('POST', TARGETS, target)
-export const removeTarget = (name: string) => call('DELETE', `${TARGETS}/${encodeURIComponent(name)}`)
+export const removeTarget = (id: string) => call('DELETE', `${TARGETS}/${encodeURIComponent(id)}`)
 
 /** Holds on each machine. A rate of `null` has no limit. */
 export type RateLimit = AdminSchema['RateLimit']

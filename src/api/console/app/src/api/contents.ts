@@ -1,8 +1,8 @@
 // API calls for the search in the contents of files, and for the text that it reads.
 import type { Conditions } from './files'
-import { ApiError } from './http'
+import { ApiError, exchange } from './http'
 import { placed, placeOf } from './place'
-import { request, type Schema } from './request'
+import { request, type Answer, type Schema } from './request'
 import type { FileEntry } from './types'
 
 const HITS_MAX = 50
@@ -21,6 +21,17 @@ export async function searchContents(folder: string | undefined, conditions: Con
   const partlySearched = (answer?.partly_searched ?? []).map(({ entry }) => (entry as FileEntry).name)
   return { entries: hits.map(({ entry }) => entry), lines, partlySearched, more: answer?.has_more, isIndexing: answer?.indexing }
 }
+
+/** Returns the name of the encoding that the bytes of a text most likely have. */
+export type Detect = (content: Uint8Array<ArrayBuffer>) => Promise<string>
+
+/** Without the token of a share link, it needs a session. */
+export const detector =
+  (token?: string): Detect =>
+  async (content) => {
+    const address = token ? `/s/${encodeURIComponent(token)}/encoding` : '/files/encoding'
+    return (JSON.parse(await exchange('POST', address, new Blob([content]))) as Answer<'POST', '/files/encoding'>).encoding
+  }
 
 export type FileText = Schema['FileText']
 

@@ -1,18 +1,20 @@
 // API calls for files: the tree, its revisions and its trash.
-import { ApiError, call } from './http'
-import { callAt, placeOf } from './place'
+import { call } from './http'
+import { callAt, entryOf, placeOf } from './place'
 import { request, type Schema } from './request'
-import type { FileEntry, Rewound, WithoutRemoved } from './types'
+import type { Entry, FileEntry, Rewound, WithoutRemoved } from './types'
 
 const PAGE_ENTRIES = 2000
 
 const existing = <T>(answer: Promise<T>) => answer as Promise<WithoutRemoved<T>>
 
-/** Moves or copies an entry within a drive. Refused between drives, where the content would have to be stored again. */
-function relocate(route: '/files/move' | '/files/copy', from: string, to: string, autorename: boolean) {
+/** Moves or copies an entry, also to another drive, where it has a new id. */
+async function relocate(route: '/files/move' | '/files/copy', from: string, to: string, autorename: boolean): Promise<Entry> {
+  const source = placeOf(from)
   const target = placeOf(to)
-  if (target.root !== placeOf(from).root) throw new ApiError(400, 'elsewhere', '')
-  return callAt(route, from, (inner) => ({ from: inner, to: target.inner, autorename }))
+  const to_root = target.root === source.root ? undefined : target.root || 'own'
+  const entry = await request('POST', route, { query: { root: source.root || undefined }, body: { from: source.inner, to: target.inner, to_root, autorename } })
+  return entryOf({ entry, root: target.root })
 }
 
 export const list = (path: string, signal?: AbortSignal) => callAt('/files/list', path, (path) => ({ path, limit: PAGE_ENTRIES }), signal)
@@ -21,8 +23,8 @@ export const latestCursor = async (path: string) =>
 export const listMore = (cursor: string, signal?: AbortSignal) => callAt('/files/list/continue', cursor, (cursor) => ({ cursor }), signal)
 export const metadata = (path: string) => existing(callAt('/files/metadata', path, (path) => ({ path })))
 export const createFolder = (path: string, autorename = false) => callAt('/files/create_folder', path, (path) => ({ path, autorename }))
-export const move = async (from: string, to: string, autorename = false) => relocate('/files/move', from, to, autorename)
-export const copy = async (from: string, to: string, autorename = false) => relocate('/files/copy', from, to, autorename)
+export const move = (from: string, to: string, autorename = false) => relocate('/files/move', from, to, autorename)
+export const copy = (from: string, to: string, autorename = false) => relocate('/files/copy', from, to, autorename)
 export const remove = (path: string) => callAt('/files/delete', path, (path) => ({ path }))
 
 export type SearchKind = Schema['EntryKind']
@@ -31,10 +33,13 @@ const bare = (cursor?: string | null) => (cursor ? placeOf(cursor).inner : undef
 
 export const search = (path: string, conditions: Conditions, page: { limit: number; cursor?: string | null }, signal?: AbortSignal) =>
   existing(callAt('/files/search', path, (path) => ({ path, ...conditions, limit: page.limit, cursor: bare(page.cursor) }), signal))
-export const activity = (path: string, page: { files_only?: boolean; cursor?: string | null }, signal?: AbortSignal) =>
-  callAt('/files/activity', path, (path) => ({ path, files_only: page.files_only, cursor: bare(page.cursor) }), signal)
-export const star = (id: string, starred: boolean) => request('POST', '/files/star', { body: { id, starred } })
+export const activity = (path: string, page: { cursor?: string | null }, signal?: AbortSignal) =>
+  callAt('/files/activity', path, (path) => ({ path, cursor: bare(page.cursor) }), signal)
+export const star = (id: string, starred: boolean) => callAt('/files/star', id, (id) => ({ id, starred }))
 export const listStarred = (cursor?: string | null) => existing(request('POST', '/files/list_starred', { body: { cursor, limit: PAGE_ENTRIES } }))
+/** Those in spaces and in what others share. */
+export const listStarredOfOthers = async () => (await request('POST', '/shared/starred', { body: {} })).items.map(entryOf)
+export const recent = (limit: number, signal: AbortSignal) => request('POST', '/files/recent', { body: { limit }, signal })
 
 export const revisions = (path: string, beforeRev?: string) =>
   callAt('/files/list_revisions', path, (path) => ({ path, limit: 50, before_rev: beforeRev }))
@@ -45,7 +50,8 @@ export const deleteRevision = (path: string, rev: string) => callAt('/files/dele
 
 /** `home` is the prefix of a team space, or empty. */
 export const listTrash = (home: string, cursor?: string | null) => existing(callAt('/files/list_trash', home, () => ({ cursor: bare(cursor), limit: 500 })))
-export const undelete = (trashed: string) => callAt('/files/undelete', trashed, (trashed) => ({ trashed }))
+/** Without `to`, the entry returns to its former place. */
+export const undelete = (trashed: string, to?: string) => callAt('/files/undelete', trashed, (trashed) => ({ trashed, to: to && placeOf(to).inner }))
 export const purge = (trashed: string) => callAt('/files/purge', trashed, (trashed) => ({ trashed }))
 export const emptyTrash = (home: string) => callAt('/files/purge', home, () => ({ all: true }))
 

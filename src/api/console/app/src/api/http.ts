@@ -36,21 +36,23 @@ export function csrfHeaders(): Record<string, string> {
 
 export type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
 
+type Sent = string | URLSearchParams | Blob
+
 export async function call<T>(method: Method, path: string, body?: unknown, signal?: AbortSignal): Promise<T> {
   const text = await exchange(method, path, body === undefined ? undefined : JSON.stringify(body), signal)
   return (text ? JSON.parse(text) : {}) as T
 }
 
-/** Sends a document or a form as it is, and returns the one of the answer. */
-export async function exchange(method: Method, path: string, document?: string | URLSearchParams, signal?: AbortSignal): Promise<string> {
+/** Sends a document, a form or bytes as they are, and returns the text of the answer. */
+export async function exchange(method: Method, path: string, document?: Sent, signal?: AbortSignal): Promise<string> {
   const response = await fetched(method, path, document, signal)
   if (!response.ok) throw await refusal(response)
   return response.text()
 }
 
-async function fetched(method: Method, path: string, body?: string | URLSearchParams, signal?: AbortSignal): Promise<Response> {
+async function fetched(method: Method, path: string, body?: Sent, signal?: AbortSignal): Promise<Response> {
   const headers: Record<string, string> = { Accept: 'application/json', ...csrfHeaders() }
-  if (body !== undefined) headers['Content-Type'] = typeof body === 'string' ? 'application/json' : 'application/x-www-form-urlencoded'
+  if (body !== undefined) headers['Content-Type'] = typeof body === 'string' ? 'application/json' : body instanceof Blob ? 'application/octet-stream' : 'application/x-www-form-urlencoded'
   try {
     return await fetch(path, { method, headers, body, signal })
   } catch (error) {

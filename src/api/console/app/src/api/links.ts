@@ -12,11 +12,12 @@ export const revoke = (id: string) => callAt('/links/revoke', id, (id) => ({ id 
 
 const PAGES_MAX = 10
 
-export async function list(path?: string): Promise<ShareLink[]> {
+/** Returns the links of an entry. For the top of a drive or a space, it returns all links there. */
+export async function list(path: string): Promise<ShareLink[]> {
   const all: ShareLink[] = []
   let cursor: string | null | undefined
   for (let pages = 0; pages < PAGES_MAX && cursor !== null; pages++) {
-    const page: Schema['LinkPage'] = await callAt('/links/list', path ?? '', (inner) => ({ path: path && inner, cursor }))
+    const page: Schema['LinkPage'] = await callAt('/links/list', path, (inner) => ({ path: inner || undefined, cursor }))
     all.push(...page.links)
     cursor = page.cursor ? placeOf(page.cursor).inner : null
   }

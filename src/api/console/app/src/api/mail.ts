@@ -6,12 +6,6 @@ import type { Second } from './session'
 export type MailLanguage = Schema['LanguageOfMail']
 export type MailKind = Schema['KindOfMail']
 
-/** Each in its own language. */
-export const languages = [
-  ['en', 'English'],
-  ['ko', '한국어'],
-] as const
-
 export type MailSettings = Schema['MailSettings']
 export type MailLink = Schema['MailLink']
 export type MailStatus = AdminSchema['MailStatus']

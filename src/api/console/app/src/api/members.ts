@@ -14,8 +14,9 @@ export const leave = (root: string) => request('POST', '/shared/leave', { body: 
 
 export const list = (path: string) => callAt('/members/list', path, (path) => ({ path }))
 
-/** Returns the number of members for each of at most 100 paths. */
-export const count = async (paths: string[]) => (await request('POST', '/members/count', { body: { paths } })).counts
+/** Returns the number of members for each of at most 100 paths in the drive with the prefix `home`. */
+export const count = async (home: string, paths: string[]) =>
+  (await callAt('/members/count', home, () => ({ paths: paths.map((path) => placeOf(path).inner || '/') }))).counts
 
 export const suggest = (query: string, signal: AbortSignal) => request('POST', '/members/suggest', { body: { query }, signal })
 
@@ -27,4 +28,3 @@ export async function shared(): Promise<SharedFolder[]> {
 }
 
 export const pathOf = ({ root }: SharedFolder): string => homeAt(root)
-export const isShared = (path: string): boolean => placeOf(path).root !== ''

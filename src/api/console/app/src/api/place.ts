@@ -3,6 +3,7 @@
 // have such a name. Ids and cursors of the server get the same prefix.
 import { call } from './http'
 import type { Answer, Body, Only, Route } from './request'
+import type { Entry } from './types'
 
 const SHARED = /^\/:(\d+-[0-9a-f]{16})/
 
@@ -31,6 +32,9 @@ export function placed<T>(answer: T, root: string): T {
   const named = (key: string, value: unknown) => (typeof value === 'string' && names.includes(key) ? home + (value === '/' ? '' : value) : value)
   return JSON.parse(JSON.stringify(answer), named) as T
 }
+
+/** Returns an entry of a list that covers several drives, with the prefix of its own. */
+export const entryOf = ({ entry, root }: { entry: unknown; root?: string | null }): Entry => placed(entry as Entry, root ?? '')
 
 /** Calls an operation for an item in the drive to which it belongs, which may be another user's. */
 export async function callAt<P extends Route<'POST'>, B extends Body<'POST', P>>(

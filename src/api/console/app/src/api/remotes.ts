@@ -24,6 +24,7 @@ export const tiers = async () => (await call<AdminSchema['TierList']>('GET', '/a
 /** Also ends the drain of a tier that has this location. */
 export const setTier = (storageClass: string, location: AdminSchema['SetTier']) => call('PUT', tier(storageClass), location)
 export const drainTier = (storageClass: string) => call('POST', `${tier(storageClass)}/drain`)
+export const claimTier = (storageClass: string) => call('POST', `${tier(storageClass)}/claim`)
 export const removeTier = (storageClass: string) => call('DELETE', tier(storageClass))
 
 export const mirrors = async () => (await call<AdminSchema['Mirrors']>('GET', '/admin/v1/mirrors')).mirrors

@@ -1,10 +1,13 @@
 <!-- The frame around every page: navigation, search, and the account. -->
 <script lang="ts">
   import { untrack, type Snippet } from 'svelte'
+  import AccountMenu from '../account/AccountMenu.svelte'
+  import Quota from '../account/Quota.svelte'
   import * as account from '../api/account'
-  import { homeAt, homeOf } from '../api/place'
+  import { homeOf } from '../api/place'
+  import { pathOf, type SharedFolder } from '../api/members'
   import type { Account as AccountInfo, Entry } from '../api/types'
-  import { remove } from '../folder/actions'
+  import { moverTo, remove } from '../folder/actions'
   import { office } from '../folder/office.svelte'
   import { dragged } from '../folder/selection.svelte'
   import { shared } from '../folder/shared.svelte'
@@ -19,7 +22,8 @@
   import Jar from '../ui/Jar.svelte'
   import Notice from '../ui/Notice.svelte'
   import { harmless, managing, t, type Word } from '../words/words'
-  import Account from './Account.svelte'
+  import { afterChanges } from './live'
+  import { mentions } from './mentions.svelte'
   import { isPlain, isServed, secureAddress } from './plain'
   import { bucketSearchAddress, driveAddress, router, searchAddress } from './route.svelte'
   import Held from '../panels/Held.svelte'
@@ -34,19 +38,19 @@
   const hasDrive = hasAccount && !isPlain
   if (hasAccount) tray.leadTo(ownDrive(untrack(() => user)))
 
-  /** Those with `isFirst` also fit in the bar of a phone. `take` handles entries that are dropped on one. */
-  type Room = { page: string; address: string; word: Word; icon: IconName; isFirst?: true; take?: (entries: Entry[]) => unknown }
+  /** Those with `isFirst` also fit in the bar of a phone. `taker` returns what a drop of entries on one would do. */
+  type Room = { page: string; address: string; icon: IconName; isFirst?: true; taker?: (entries: Entry[]) => (() => unknown) | undefined } & ({ word: Word } | { title: string })
   const allRooms: Room[] = [
     ...(untrack(() => admin) ? [{ page: 'overview', address: '/overview', word: 'nav_overview', icon: 'pulse' } as const] : []),
-    { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder', isFirst: true },
+    { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder', isFirst: true, taker: (entries) => moverTo(entries, '') },
     { page: 'recent', address: '/recent', word: 'nav_recent', icon: 'clock', isFirst: true },
     { page: 'starred', address: '/starred', word: 'nav_starred', icon: 'star' },
     { page: 'photos', address: '/photos', word: 'nav_photos', icon: 'image', isFirst: true },
     { page: 'with-me', address: '/with-me', word: 'nav_with_me', icon: 'people', isFirst: true },
+    { page: 'mentions', address: '/mentions', word: 'nav_mentions', icon: 'mention' },
     { page: 'shared', address: '/shared', word: 'nav_shared', icon: 'link' },
-    { page: 'trash', address: '/trash', word: 'nav_trash', icon: 'trash', take: remove },
+    { page: 'trash', address: '/trash', word: 'nav_trash', icon: 'trash', taker: (entries) => (shared.mayTake(entries) ? () => remove(entries) : undefined) },
     { page: 'buckets', address: '/buckets', word: 'nav_buckets', icon: 'bucket', isFirst: true },
-    { page: 'devices', address: '/devices', word: 'nav_devices', icon: 'device' },
     { page: 'connect', address: '/connect', word: 'nav_connect', icon: 'plug' },
     { page: 'access', address: '/access', word: 'nav_access', icon: 'key' },
     ...(untrack(() => admin) ? [{ page: 'server', address: '/server', word: 'nav_server', icon: 'server' } as const] : []),
@@ -59,8 +63,16 @@
   let target = $state('')
   let box = $state<HTMLInputElement>()
 
-  const home = $derived(router.route.page === 'drive' ? homeOf(router.route.path) : router.route.page === 'trash' ? router.route.home : '')
+  const home = $derived(router.route.page === 'drive' ? homeOf(router.route.path) : '')
   const page = $derived(shared.isInSpace(home) ? home : router.route.page === 'bucket' ? 'buckets' : router.route.page)
+
+  const name = $derived(info?.display_name || user)
+  const news: Record<string, number> = $derived({ 'with-me': shared.unseen.length, mentions: mentions.unseen })
+
+  function roomOf(folder: SharedFolder): Room {
+    const path = pathOf(folder)
+    return { page: path, address: driveAddress(path), title: folder.title, icon: folder.space ? 'space' : 'people', taker: (entries) => moverTo(entries, path) }
+  }
 
   const isOffered = $derived(hasAccount ? isServed(router.route.page) : router.route.page === 'buckets' || (router.route.page === 'bucket' && !router.route.settings))
   $effect(() => {
@@ -81,6 +93,7 @@
   $effect(() => {
     if (tray.active === 0) look()
   })
+  $effect(() => afterChanges(look))
   // Polls for devices whose deletions are held back. A delay is harmless, because the server refuses further ones.
   $effect(() => {
     const timer = setInterval(() => document.hidden || look(), LOOK_MS)
@@ -90,7 +103,9 @@
   if (hasDrive) {
     $effect(() => repeat(SHARES_MS, () => shared.load().then(tellOfShares, () => {})))
     $effect(() => repeat(SHARES_MS, () => office.load()))
+    $effect(() => repeat(SHARES_MS, () => mentions.look().catch(() => {})))
     shared.belongTo(untrack(() => user))
+    mentions.belongTo(untrack(() => user))
     void stars.load().catch(() => {})
   }
 
@@ -98,7 +113,7 @@
     const untold = shared.takeUntold()
     const [first] = untold
     if (!first || page === 'with-me') return
-    const one = t(first.space ? 'with_me_told_space' : 'with_me_told_by', { owner: first.owner, name: first.name })
+    const one = t(first.space ? 'with_me_told_space' : 'with_me_told_by', { owner: first.owner_title, name: first.title })
     const text = untold.length > 1 ? t('with_me_told', { count: untold.length }) : one
     toasts.say(text, { text: t('with_me_show'), run: () => router.go('/with-me') })
   }
@@ -124,28 +139,24 @@
 <svelte:window {onkeydown} />
 
 {#snippet link(room: Room)}
-  {@const take = dragged.entries.length > 0 ? room.take : undefined}
-  {@const news = room.page === 'with-me' ? shared.unseen.length : 0}
+  {@const take = dragged.entries.length > 0 ? room.taker?.(dragged.entries) : undefined}
+  {@const count = news[room.page] ?? 0}
   <a
     href={room.address}
     class={{ takes: take, target: take && target === room.page }}
     onclick={follow}
     ondragover={(event) => take && (event.preventDefault(), (target = room.page))}
     ondragleave={() => (target = '')}
-    ondrop={(event) => take && (event.preventDefault(), (target = ''), take(dragged.entries))}
+    ondrop={(event) => take && (event.preventDefault(), (target = ''), take())}
     aria-current={room.page === page ? 'page' : undefined}
   >
-    <Icon name={room.icon} /><span>{t(room.word)}</span>
-    {#if news > 0}<b><span aria-hidden="true">{news}</span><span class="only-read-aloud">{t('with_me_news', { count: news })}</span></b>{/if}
+    <Icon name={room.icon} /><span>{'word' in room ? t(room.word) : harmless(room.title)}</span>
+    {#if count > 0}<b><span aria-hidden="true">{count}</span><span class="only-read-aloud">{t('with_me_news', { count })}</span></b>{/if}
   </a>
 {/snippet}
 
 {#snippet spaces()}
-  {#each shared.spaces as { root, name } (root)}
-    <li class="later space">
-      <a href={driveAddress(homeAt(root))} onclick={follow} aria-current={homeAt(root) === page ? 'page' : undefined}><Icon name="people" /><span>{harmless(name)}</span></a>
-    </li>
-  {/each}
+  {#each shared.spaces as space (space.root)}<li class="later space">{@render link(roomOf(space))}</li>{/each}
 {/snippet}
 
 <a class="skip" href="#content">{t('skip')}</a>
@@ -156,22 +167,29 @@
       <Icon name="search" size={18} />
       <input type="search" aria-label={searchText} placeholder={searchText} bind:value={query} bind:this={box} />
     </form>
-    <!-- Phones have no keyboard, and no space for the account in the navigation. -->
+    <!-- Phones have no keyboard. -->
     <span class="wide"><IconButton icon="help" label={t('keys')} onclick={() => (dialogs.open = { is: 'keys' })} /></span>
-    <span class="narrow"><IconButton icon="menu" label={t('account')} onclick={() => (accountOpen = true)} /></span>
+    <button type="button" class="avatar" aria-label={t('account')} aria-haspopup="dialog" title={name} onclick={() => (accountOpen = true)}>
+      <span aria-hidden="true">{[...name][0]?.toUpperCase()}</span>
+    </button>
   </header>
   <nav aria-label={t('nav')}>
     <ul>
       {#each rooms as room (room.page)}<li class={{ later: !room.isFirst, apart: room.page === 'buckets' }}>{@render link(room)}</li>{#if room.page === 'drive'}{@render spaces()}{/if}{/each}
+      <!-- They come last, so that the other targets stay where they are. -->
+      {#each dragged.entries.length > 0 ? shared.targets.filter(({ space }) => !space) : [] as folder, at (folder.root)}
+        <li class={['later', { apart: at === 0 }]}>{@render link(roomOf(folder))}</li>
+      {/each}
       {#if hasAccount}
         <li class="narrow">
-          <button type="button" aria-haspopup="dialog" aria-current={rooms.some((room) => room.page === page && !room.isFirst) ? 'page' : undefined} onclick={() => (moreOpen = true)}>
+          <button type="button" aria-haspopup="dialog" aria-current={rooms.some((room) => room.page === page && !room.isFirst) || shared.isInSpace(home) ? 'page' : undefined} onclick={() => (moreOpen = true)}>
             <Icon name="more" /><span>{t('nav_more')}</span>
+            {#if mentions.unseen > 0}<b aria-hidden="true">{mentions.unseen}</b>{/if}
           </button>
         </li>
       {/if}
     </ul>
-    <div class="foot"><Account {user} {info} /></div>
+    {#if info}<div class="foot"><Quota quota={info.quota} /></div>{/if}
   </nav>
   <main id="content" tabindex="-1">
     <Held devices={info?.held ?? []} answered={look} />
@@ -188,9 +206,7 @@
     </ul>
   </Dialog>
 {/if}
-{#if accountOpen}
-  <Dialog title={t('account')} close={() => (accountOpen = false)}><Account {user} {info} /></Dialog>
-{/if}
+{#if accountOpen}<AccountMenu {name} {info} {hasAccount} close={() => (accountOpen = false)} />{/if}
 
 <style>
   .skip {
@@ -253,6 +269,25 @@
   .wide {
     margin-inline-start: auto;
   }
+  .avatar {
+    display: grid;
+    flex: none;
+    place-items: center;
+    width: var(--target);
+    height: var(--target);
+    padding: 0;
+    background: none;
+    border: 0;
+    border-radius: 50%;
+  }
+  .avatar span {
+    width: 2.125rem;
+    font-weight: 600;
+    line-height: 2.125rem;
+    color: var(--on-clay);
+    background: var(--clay);
+    border-radius: 50%;
+  }
   .narrow {
     display: none;
   }
@@ -278,7 +313,7 @@
     border: 0;
     border-radius: var(--radius);
   }
-  .space span {
+  li a > span {
     flex: 1;
     min-width: 0;
     overflow: hidden;
@@ -315,6 +350,9 @@
     border-radius: 1rem;
   }
   @media (min-width: 48.01rem) {
+    nav .space {
+      padding-inline-start: var(--gap-4);
+    }
     nav .apart {
       margin-top: var(--gap-2);
       padding-top: var(--gap-2);
@@ -376,6 +414,9 @@
       padding: var(--gap-1);
       font-size: 0.6875rem;
       white-space: nowrap;
+    }
+    .avatar {
+      margin-inline-start: auto;
     }
     .wide,
     .foot {

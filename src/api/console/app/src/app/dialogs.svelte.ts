@@ -7,6 +7,7 @@ export type Open =
   | { is: 'versions'; entry: FileEntry; among: Entry[] }
   | { is: 'edit' | 'comments'; entry: FileEntry }
   | { is: 'move' | 'copy'; entries: Entry[] }
+  | { is: 'move across'; entries: Entry[]; to: string }
   | { is: 'keys' }
 
 class Dialogs {

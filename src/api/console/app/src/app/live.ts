@@ -2,11 +2,28 @@
 import { eventsAddress } from '../api/files'
 
 const AGAIN_MS = 5000
+const FIGURES_MS = 1000
 const lists = new Set<() => void>()
+const figures = new Set<() => void>()
+let recounting: ReturnType<typeof setTimeout> | undefined
+
+/** Calls `look` soon after a change, at most once a second, so that totals agree with the lists. Returns how to stop. */
+export function afterChanges(look: () => void): () => void {
+  figures.add(look)
+  return () => figures.delete(look)
+}
+
+function recount(): void {
+  recounting ??= setTimeout(() => {
+    recounting = undefined
+    for (const look of figures) look()
+  }, FIGURES_MS)
+}
 
 /** Refreshes all lists after an action of this page, without waiting for an event of the server. */
 export function lookAgain(): void {
   for (const changed of lists) changed()
+  recount()
 }
 
 export function listen(cursor: () => Promise<string>, changed: () => void): () => void {
@@ -24,6 +41,7 @@ export function listen(cursor: () => Promise<string>, changed: () => void): () =
       return retry()
     }
     source.addEventListener('change', changed)
+    source.addEventListener('change', recount)
     source.onerror = retry
   }
 

@@ -1,6 +1,7 @@
 // Maps the URL to a page. Only the URL stores which page is open.
 import { homeOf } from '../api/place'
 
+export type AccountTab = 'password' | 'factors' | 'mail' | 'devices'
 export type ServerTab = 'users' | 'teams' | 'cluster' | 'remotes' | 'requests'
 
 /** `folder` is where the search was begun, and `isWithin` limits it to that. The other fields may be empty, too. */
@@ -19,7 +20,8 @@ export type Route =
   | { page: 'bucket'; name: string; folder: string; query: string; settings: boolean }
   /** `bucket`: the one that a program will use. Empty for the user's drive. */
   | { page: 'connect'; bucket: string }
-  | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'with-me' | 'shared' | 'devices' }
+  | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'with-me' | 'shared' | 'mentions' }
+  | { page: 'account'; tab: AccountTab }
   /** `home`: the prefix of a team space. Empty for the user's drive. */
   | { page: 'trash'; home: string }
   | { page: 'overview' }
@@ -51,10 +53,14 @@ export function routeOf(pathname: string, search: string): Route {
     case 'photos':
     case 'with-me':
     case 'shared':
-    case 'devices':
+    case 'mentions':
     case 'mail':
     case 'overview':
       return { page: first }
+    case 'settings':
+      return { page: 'account', tab: (['factors', 'mail'] as const).find((tab) => tab === rest[0]) ?? 'password' }
+    case 'devices':
+      return { page: 'account', tab: 'devices' }
     case 'server':
       return { page: 'server', tab: (['teams', 'cluster', 'remotes', 'requests'] as const).find((tab) => tab === rest[0]) ?? 'users' }
     case 'access': {
@@ -84,7 +90,7 @@ export function bucketSearchAddress(name: string, folder: string, query: string)
   return bucketAddress(name, folder) + (query && `${folder ? '&' : '?'}q=${encodeURIComponent(query)}`)
 }
 
-export const trashAddress = (home: string): string => `/trash?in=${home}`
+export const trashAddress = (home: string): string => (home ? `/trash?in=${home}` : '/trash')
 
 export const settingsAddress = (bucket: string): string => `${bucketAddress(bucket)}?settings`
 

@@ -15,6 +15,11 @@ class Session {
   hasUnsavedText = false
   state = $state.raw<State>({ is: 'asking' })
 
+  /** Empty while nobody is signed in. */
+  get user(): string {
+    return this.state.is === 'in' ? this.state.user : ''
+  }
+
   async ask(): Promise<void> {
     const before = this.state
     try {

@@ -9,14 +9,13 @@
   import { dateTime, t } from '../words/words'
   import ChangeFactors from './ChangeFactors.svelte'
 
-  const { user, changed }: { user: string; changed: () => unknown } = $props()
+  const { user }: { user: string } = $props()
   const factors = asked(api.factors)
   let open = $state.raw<{ title: string; change?: api.Change } | null>(null)
 
   function close() {
     open = null
     void factors.ask()
-    changed()
   }
 </script>
 

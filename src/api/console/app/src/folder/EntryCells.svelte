@@ -1,6 +1,7 @@
-<!-- The cells of an entry in a grid: icon, name, marks, time of the last change, size. -->
+<!-- The cells of an entry in a grid: icon, name, marks, time and author of the last change, size, and its menu. -->
 <script lang="ts">
   import type { Entry } from '../api/types'
+  import { dialogs } from '../app/dialogs.svelte'
   import Icon from '../ui/Icon.svelte'
   import { bytes, harmless, shortDate, t } from '../words/words'
   import FileIcon from './FileIcon.svelte'
@@ -18,13 +19,16 @@
     marks?: Marks
     /** Shown instead of the time of the last change. */
     time?: string
+    author?: string
     /** URLs of a picture that is shown instead of the icon. */
     pictures?: string[]
     name: (event: MouseEvent) => void
     tick: (event: MouseEvent) => void
+    menu?: (event: MouseEvent) => void
   }
-  const { entry, chosen, place, marks, time, pictures = [], name, tick }: Props = $props()
+  const { entry, chosen, place, marks, time, author, pictures = [], name, tick, menu }: Props = $props()
   const modified = $derived(modifiedOf(entry))
+  const when = $derived([time ?? (modified === null ? '' : shortDate(modified)), harmless(author ?? '')].filter(Boolean).join(' · '))
   const size = $derived(sizeOf(entry))
   const shown = $derived(harmless(entry.name))
   /** A long name is cut before its ending, which says what the file is. */
@@ -38,13 +42,20 @@
   </button>
   <span class="marks">
     {#if stars.ids.has(entry.id)}<span class="star" role="img" aria-label={t('star_mark')}><Icon name="star" size={16} /></span>{/if}
+    {#if entry.type === 'file' && entry.comments}
+      {@const text = t('mark_comments', { count: entry.comments })}
+      <button type="button" tabindex="-1" class="comments" aria-label={text} title={text} onclick={(event) => (event.stopPropagation(), (dialogs.open = { is: 'comments', entry }))}>
+        <Icon name="comment" size={16} />{entry.comments}
+      </button>
+    {/if}
     {#if marks}<ShareMarks {...marks} />{/if}
   </span>
   <button type="button" tabindex="-1" class="tick" aria-label={t('select', { name: entry.name })} onclick={tick}>
     {#if chosen}<Icon name="check" size={14} />{/if}
   </button>
+  {#if menu}<button type="button" tabindex="-1" class="menu" aria-haspopup="menu" aria-label={t('row_menu')} title={t('row_menu')} onclick={menu}><Icon name="more" size={18} /></button>{/if}
 </div>
-<div role="gridcell" class="modified">{time ?? (modified === null ? '' : shortDate(modified))}</div>
+<div role="gridcell" class="modified" title={when}>{when}</div>
 <div role="gridcell" class="size">{size === null ? '' : bytes(size)}</div>
 
 <style>
@@ -86,6 +97,30 @@
     flex: none;
     align-items: center;
     gap: var(--gap-1);
+  }
+  .comments,
+  .menu {
+    display: flex;
+    align-items: center;
+    justify-content: center;
+    gap: 2px;
+    min-height: 1.5rem;
+    padding: 0 var(--gap-1);
+    font-size: 0.75rem;
+    color: var(--ink-soft);
+    background: none;
+    border: 0;
+    border-radius: var(--radius);
+  }
+  .menu {
+    position: absolute;
+    inset-block: 0;
+    inset-inline-end: 0;
+    width: var(--target);
+  }
+  .comments:hover,
+  .menu:hover {
+    color: var(--clay-strong);
   }
   .label {
     display: flex;
@@ -145,6 +180,11 @@
     font-size: var(--text-small);
     font-variant-numeric: tabular-nums;
   }
+  .modified {
+    overflow: hidden;
+    text-overflow: ellipsis;
+    white-space: nowrap;
+  }
   .size {
     text-align: end;
   }
@@ -153,6 +193,7 @@
     .modified {
       position: absolute;
       inset: auto auto 0.3rem 6rem;
+      max-width: calc(100% - 9rem);
       font-size: 0.75rem;
     }
     :global(.row:not(.tile):has(.modified:not(:empty))) :is(.label, .marks) {

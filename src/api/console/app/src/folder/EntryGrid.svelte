@@ -10,7 +10,7 @@
   import EntryCells from './EntryCells.svelte'
   import type { Item } from './EntryMenu.svelte'
   import { columns, type Column, type Order } from './order'
-  import { Selection } from './selection.svelte'
+  import { dragged, Selection } from './selection.svelte'
   import { sharing } from './sharing.svelte'
   import { visible, type Layout } from './window'
 
@@ -30,6 +30,8 @@
     placeOf?: (entry: Entry) => string
     /** For entries of a drive: marks those that have links or members. */
     marksShared?: boolean
+    /** Returns the name that is shown beside the time, if any. */
+    authorOf?: (entry: Entry) => string
     /** Replaces the times of the last change. */
     times?: { heading: Word; of: (entry: Entry) => string }
     /** Called near the end of the entries, if there are more. */
@@ -42,7 +44,7 @@
     below?: Snippet<[Entry]>
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, marksShared = false, times, more, tiles = false, isLoading = false, picturesOf, below, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, marksShared = false, authorOf, times, more, tiles = false, isLoading = false, picturesOf, below, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
   const TILE_WIDTH = 172
@@ -68,6 +70,8 @@
   const rows = $derived(entries.slice(shown.from, shown.to))
   // `aria-activedescendant` must name an existing row. If the active row is not rendered, the next key scrolls to it.
   const activeIsDrawn = $derived(shown.from <= selection.active && selection.active < shown.to)
+  const hasAuthors = $derived(authorOf !== undefined && entries.some(authorOf))
+  const hasMenu = $derived(items !== undefined && !tiles)
   const cut = $derived(new Set(clipboard.held?.cut ? clipboard.held.entries.map((entry) => entry.id) : []))
 
   $effect(() => {
@@ -75,6 +79,11 @@
   })
 
   $effect(() => (marksShared ? sharing.watch(rows.map(({ path }) => path)) : undefined))
+
+  $effect(() => {
+    dragged.entries = selection.isDragged ? selection.entries(entries) : []
+    return () => (dragged.entries = [])
+  })
 
   function sortBy(by: Column) {
     sort?.({ by, down: order?.by === by ? !order.down : false })
@@ -171,6 +180,13 @@
     menuAt = event.target === event.currentTarget ? { x: left, y: bottom } : { x: event.clientX, y: event.clientY }
   }
 
+  function openMenu(event: MouseEvent, entry: Entry, index: number) {
+    event.stopPropagation()
+    if (!selection.ids.has(entry.id)) selection.only(entries, index)
+    const { left, bottom } = (event.currentTarget as Element).getBoundingClientRect()
+    menuAt = { x: left, y: bottom }
+  }
+
   function closeMenu() {
     menuAt = null
     document.getElementById(grid)?.focus()
@@ -222,7 +238,7 @@
 <!-- A row that was moved or scrolled away is gone, and no longer reports the end of its drag. -->
 <svelte:window ondragend={endDrag} ondrop={endDrag} onpointerup={endDrag} />
 
-<div class="frame" style:--time-width={times ? '13rem' : '9rem'}>
+<div class={['frame', { 'with-menu': hasMenu }]} style:--time-width="{9 + (times ? 5 : 0) + (hasAuthors ? 5 : 0)}rem">
   <div
     id={grid}
     class="grid"
@@ -288,6 +304,8 @@
               {chosen}
               place={placeOf?.(entry)}
               marks={marksShared ? sharing.of(entry.path) : undefined}
+              author={authorOf?.(entry)}
+              menu={hasMenu ? (event) => openMenu(event, entry, index) : undefined}
               time={times?.of(entry)}
               pictures={picturesOf?.(entry)}
               name={(event) => chooseName(event, entry, index)}
@@ -342,6 +360,9 @@
     align-items: center;
     gap: var(--gap-3);
     padding: 0 var(--gap-4);
+  }
+  .with-menu .row {
+    padding-inline-end: var(--target);
   }
   .body .row {
     position: absolute;
@@ -427,7 +448,7 @@
   }
   @media (max-width: 40rem) {
     .row {
-      grid-template-columns: minmax(0, 1fr) 4.5rem;
+      grid-template-columns: minmax(0, 1fr) auto;
     }
     .head {
       grid-template-columns: minmax(0, 1fr) auto 4.5rem;

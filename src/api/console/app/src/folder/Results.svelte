@@ -8,7 +8,7 @@
   import Page from '../ui/Page.svelte'
   import { inWords } from '../words/errors'
   import { harmless, t } from '../words/words'
-  import { menuOf, open, pressed } from './actions'
+  import { authorOf, menuOf, moverTo, open, pressed } from './actions'
   import ContextLine from './ContextLine.svelte'
   import EntryGrid from './EntryGrid.svelte'
   import EntryMenu from './EntryMenu.svelte'
@@ -65,6 +65,7 @@
   {/snippet}
   {@render children?.()}
   {#if error}<Notice>{inWords(error)}</Notice>{/if}
+  {#if found.isIncomplete}<Notice tone="warn">{t('found_incomplete')}</Notice>{/if}
   <EntryGrid
     {entries}
     {selection}
@@ -78,6 +79,8 @@
     {picturesOf}
     below={Object.keys(lines).length > 0 ? context : undefined}
     marksShared
+    {authorOf}
+    dropInto={(entry, some) => moverTo(some, entry.path)?.()}
   >
     {#snippet empty()}
       {#if !loading && !error}<Icon name={none.icon} size={40} />{/if}

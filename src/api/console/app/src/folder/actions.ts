@@ -3,12 +3,14 @@ import { dialogs } from '../app/dialogs.svelte'
 import { jobs } from '../app/jobs.svelte'
 import { lookAgain } from '../app/live'
 import { driveAddress, router } from '../app/route.svelte'
+import { session } from '../app/session.svelte'
 import { toasts } from '../app/toasts.svelte'
 import * as files from '../api/files'
-import { isShared } from '../api/members'
+import { homeOf } from '../api/place'
 import type { Entry, FileEntry } from '../api/types'
 import { t } from '../words/words'
 import { download } from './archives'
+import { clipboard } from './clipboard.svelte'
 import type { Item } from './EntryMenu.svelte'
 import { folder } from './folder.svelte'
 import { isEditable, kindOf } from './kind'
@@ -45,12 +47,59 @@ export function rename(entry: Entry, name: string) {
   })
 }
 
+const isAcross = (entries: Entry[], to: string) => entries.some(({ path }) => homeOf(path) !== homeOf(to))
+const movableTo = (entries: Entry[], to: string) => entries.filter(({ path }) => parentOf(path) !== to && !isWithin(to, path))
+
+/** Returns what people must know before a move. It is empty for a move within one drive. */
+export function warningOf(entries: Entry[], to: string): string {
+  const leaving = entries.find(({ path }) => homeOf(path) !== homeOf(to))
+  if (!leaving) return ''
+  const from = homeOf(leaving.path)
+  const losing = from ? [t('move_from_shared', { name: shared.title(from) })] : []
+  const gaining = homeOf(to) ? [t('move_to_shared', { name: shared.title(homeOf(to)) })] : []
+  return [...losing, ...gaining, t('move_across')].join(' ')
+}
+
+/** For dragging and pasting, which show no warning by themselves. What the user may not take away is copied. */
+export function moveOrAsk(entries: Entry[], to: string): void {
+  if (!shared.mayTake(entries)) void copy(entries, to)
+  else if (isAcross(entries, to)) dialogs.open = { is: 'move across', entries, to }
+  else void move(entries, to)
+}
+
+/** Returns what dropping entries on a folder does, or nothing if it cannot take them. */
+export const moverTo = (entries: Entry[], to: string) =>
+  shared.isForLooking(to) || movableTo(entries, to).length === 0 ? undefined : () => moveOrAsk(entries, to)
+
+/** Runs `step` for each entry. Between drives, the server stores the bytes again, so the page shows how far it is. */
+async function eachTo(word: 'moving_to' | 'copying_to', entries: Entry[], to: string, step: (entry: Entry) => Promise<unknown>): Promise<void> {
+  const id = Symbol()
+  const others = () => jobs.crossing.filter((job) => job.id !== id)
+  const isShown = isAcross(entries, to)
+  try {
+    for (const [done, entry] of entries.entries()) {
+      if (isShown) jobs.crossing = [...others(), { id, text: t(word, { name: entry.name, place: shared.title(to) }), done, all: entries.length }]
+      await step(entry)
+    }
+  } finally {
+    jobs.crossing = others()
+  }
+}
+
 export function move(entries: Entry[], to: string) {
-  const movable = entries.filter(({ path }) => parentOf(path) !== to && !isWithin(to, path))
+  const movable = movableTo(entries, to)
   return expected(gone(movable), async () => {
     const moves: Move[] = []
-    for (const { path, name } of movable) moves.push({ from: path, to: (await files.move(path, child(to, name), true)).path })
-    if (moves.length > 0) toasts.say(t('moved', { count: moves.length }), undoMoves(moves))
+    try {
+      await eachTo('moving_to', movable, to, async ({ id, path, name }) => {
+        const moved = await files.move(path, child(to, name), true)
+        moves.push({ from: path, to: moved.path })
+        if (moved.id !== id && stars.ids.has(id)) await stars.set([moved], true)
+      })
+    } finally {
+      // What was moved before a failure can be undone, too.
+      if (moves.length > 0) toasts.say(t('moved', { count: moves.length }), undoMoves(moves))
+    }
   })
 }
 
@@ -58,25 +107,30 @@ export const copy = (entries: Entry[], to: string) =>
   attempt(async () => {
     jobs.copying.push(to)
     try {
-      for (const entry of entries) await files.copy(entry.path, child(to, entry.name), true)
+      await eachTo('copying_to', entries, to, ({ path, name }) => files.copy(path, child(to, name), true))
     } finally {
       jobs.copying.splice(jobs.copying.indexOf(to), 1)
     }
     toasts.say(t('copied_entries', { count: entries.length }))
   })
 
+export function paste(to: string): void {
+  const held = clipboard.take()
+  if (held?.cut) moveOrAsk(held.entries, to)
+  else if (held) void copy(held.entries, to)
+}
+
 export const remove = (entries: Entry[]) =>
   expected(gone(entries), async () => {
     // Helper files skip the trash.
     const trashed: (string | null)[] = []
     for (const entry of entries) trashed.push((await files.remove(entry.path)).trashed ?? null)
-    const run = () => attempt(() => Promise.all(trashed.filter((item) => item !== null).map(files.undelete)))
+    const run = () => attempt(() => Promise.all(trashed.filter((item) => item !== null).map((item) => files.undelete(item))))
     toasts.say(t('deleted', { count: trashed.length }), { text: t('undo'), run })
   })
 
-/** Stars the entries, or takes their stars away if all have one. Entries of others cannot have any. */
-export const toggleStars = (entries: Entry[]) =>
-  attempt(() => stars.set(entries.filter(({ path }) => !isShared(path)), !stars.areOnAll(entries)))
+/** Stars the entries, or takes their stars away if all have one. */
+export const toggleStars = (entries: Entry[]) => attempt(() => stars.set(entries, !stars.areOnAll(entries)))
 
 export function open(entry: Entry, among: Entry[]): void {
   if (entry.type === 'folder') return router.go(driveAddress(entry.path))
@@ -93,8 +147,10 @@ function preview(file: FileEntry, among: Entry[]): void {
 /** Handles the keys that apply to entries wherever they are listed. Returns whether it was one of them. */
 export function pressed(event: KeyboardEvent, entries: Entry[]): boolean {
   const [first] = entries
-  if (!first || event.ctrlKey || event.metaKey || event.altKey) return false
-  if (event.key === 'F2') dialogs.open = { is: 'rename', entry: first }
+  const control = event.ctrlKey || event.metaKey
+  if (!first || event.altKey || (control && !['x', 'c'].includes(event.key))) return false
+  if (control) clipboard.hold(entries, event.key === 'x' && shared.mayTake(entries))
+  else if (event.key === 'F2') dialogs.open = { is: 'rename', entry: first }
   else if (event.key === 'Delete') void remove(entries)
   else if (event.key === 's') void toggleStars(entries)
   else return false
@@ -106,12 +162,20 @@ export function pressed(event: KeyboardEvent, entries: Entry[]): boolean {
 const editorOf = (entry: FileEntry) =>
   isEditable(entry) && !shared.isForLooking(entry.path) ? () => void (dialogs.open = { is: 'edit', entry }) : undefined
 
+/** Returns who changed a file last. In one's own drive, only the names of others are news. */
+export function authorOf(entry: Entry): string {
+  if (entry.type !== 'file' || !entry.author) return ''
+  if (entry.author_deleted) return t('author_deleted')
+  return homeOf(entry.path) || entry.author !== session.user ? entry.author : ''
+}
+
 /** Returns what can be done with entries of a drive. `among` are the entries around them. */
 export function menuOf(entries: Entry[], among: Entry[]): Item[] {
   const [first] = entries
   const one = entries.length === 1 ? first : undefined
   const file = one?.type === 'file' ? one : undefined
   const isOpen = !entries.some(({ path }) => shared.isForLooking(path))
+  const mayTake = shared.mayTake(entries)
   const isInFolder = among === folder.entries
   const isAll = isInFolder && !folder.loading && entries.length === among.length
   const edit = file && editorOf(file)
@@ -122,18 +186,18 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
     inOffice && { word: isOfOffice ? 'open' : 'office_open', icon: 'text', run: inOffice, isExtra: !isOfOffice },
     edit && { word: 'edit', icon: 'pen', run: edit, isExtra: true },
     { word: 'download', icon: 'download', run: () => download(entries, { file: files.contentAddress, archive: files.archiveAddress }, isAll) },
-    one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(driveAddress(parentOf(one.path))), isExtra: true },
+    one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(shared.isTop(one.path) ? '/with-me' : driveAddress(parentOf(one.path))), isExtra: true },
     one && shared.isManaged(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },
-    !entries.some(({ path }) => isShared(path)) && { word: stars.areOnAll(entries) ? 'star_remove' : 'star_add', icon: 'star', run: () => void toggleStars(entries), isPlain: true },
+    { word: stars.areOnAll(entries) ? 'star_remove' : 'star_add', icon: 'star', run: () => void toggleStars(entries), isPlain: true },
     file && { word: 'comments', icon: 'comment', run: () => (dialogs.open = { is: 'comments', entry: file }), isExtra: true },
-    isOpen && one && { word: 'rename', icon: 'pen', run: () => (dialogs.open = { is: 'rename', entry: one }) },
-    isOpen && { word: 'move', icon: 'move', run: () => (dialogs.open = { is: 'move', entries }) },
-    isOpen && { word: 'copy', icon: 'copy', run: () => (dialogs.open = { is: 'copy', entries }) },
+    mayTake && one && { word: 'rename', icon: 'pen', run: () => (dialogs.open = { is: 'rename', entry: one }) },
+    mayTake && { word: 'move', icon: 'move', run: () => (dialogs.open = { is: 'move', entries }) },
+    { word: 'copy', icon: 'copy', run: () => (dialogs.open = { is: 'copy', entries }) },
     isOpen && file && { word: 'versions', icon: 'history', run: () => (dialogs.open = { is: 'versions', entry: file, among }) },
     isOpen && one?.type === 'folder' && { word: 'activity', icon: 'pulse', run: () => (dialogs.open = { is: 'activity', folder: one.path }), isExtra: true },
     one?.type === 'folder' && shared.isManaged(one.path) && { word: 'rewind', icon: 'history', run: () => (dialogs.open = { is: 'rewind', folder: one.path }) },
     one?.type === 'folder' && shared.isManaged(one.path) && { word: 'give', icon: 'people', run: () => (dialogs.open = { is: 'give', entry: one }), isExtra: true },
-    isOpen && { word: 'delete', icon: 'trash', run: () => void remove(entries), danger: true },
+    mayTake && { word: 'delete', icon: 'trash', run: () => void remove(entries), danger: true },
   ]
   return all.filter((item) => !!item)
 }

@@ -1,19 +1,26 @@
 // Entries that were cut or copied, to be pasted.
 import type { Entry } from '../api/types'
-import * as actions from './actions'
+import { toasts } from '../app/toasts.svelte'
+import { t } from '../words/words'
+
+interface Held {
+  cut: boolean
+  entries: Entry[]
+}
 
 class Clipboard {
-  held = $state.raw<{ cut: boolean; entries: Entry[] } | null>(null)
+  held = $state.raw<Held | null>(null)
 
   hold(entries: Entry[], cut: boolean): void {
-    this.held = entries.length > 0 ? { cut, entries } : null
+    this.held = { cut, entries }
+    toasts.say(t(cut ? 'clipboard_cut' : 'clipboard_copied', { count: entries.length }))
   }
 
-  async paste(to: string): Promise<void> {
-    if (!this.held) return
-    const { cut, entries } = this.held
-    if (cut) this.held = null
-    await (cut ? actions.move(entries, to) : actions.copy(entries, to))
+  /** What was cut is pasted once, and what was copied any number of times. */
+  take(): Held | null {
+    const { held } = this
+    if (held?.cut) this.held = null
+    return held
   }
 }
 

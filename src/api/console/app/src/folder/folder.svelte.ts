@@ -77,6 +77,14 @@ class Folder {
     }
   }
 
+  /** The feed of changes does not report comments, so their panel reports how many a file has. */
+  countComments(id: string, comments: number): void {
+    const known = this.#byId.get(id)
+    if (known?.type !== 'file' || (known.comments ?? 0) === comments) return
+    this.#byId.set(id, { ...known, comments })
+    this.#show()
+  }
+
   async #load(path: string, signal: AbortSignal): Promise<void> {
     this.#byId = new Map()
     this.#cursor = ''

@@ -9,6 +9,8 @@ export interface Findings {
   more?: boolean
   /** Why some may be missing. */
   error?: unknown
+  /** Whether a drive could not be read. */
+  isIncomplete?: boolean
   /** Of a search in contents: the line that matches, by the id of the entry. */
   lines?: Record<string, string>
   /** The names of files that may have the words, because they were not read to their end. */
@@ -33,6 +35,19 @@ export async function searched(folder: string, conditions: files.Conditions, lim
   return { entries, more: cursor !== null }
 }
 
+/** Searches several drives, until `limit` entries are found. One that fails does not hide the results of the others. */
+export async function searchedIn(homes: string[], conditions: files.Conditions, limit: number, signal: AbortSignal): Promise<Findings> {
+  const all: Findings = { entries: [] }
+  for (const home of homes) {
+    const some = await searched(home, conditions, limit - all.entries.length || 1, signal).catch((error: unknown) => void (all.error = error))
+    signal.throwIfAborted()
+    all.entries = all.entries.concat(some?.entries ?? [])
+    all.more = some?.more || all.entries.length > limit
+    if (all.more) break
+  }
+  return { ...all, entries: all.entries.slice(0, limit) }
+}
+
 /**
  * Pause between two searches. It grows while changes keep coming, because each search makes the server read every name
  * of the drive.
@@ -47,6 +62,7 @@ export class Found {
   lines = $state.raw<Record<string, string>>({})
   partlySearched = $state.raw<string[]>([])
   isIndexing = $state(false)
+  isIncomplete = $state(false)
   loading = $state(true)
   error = $state.raw<unknown>(null)
 
@@ -95,6 +111,7 @@ export class Found {
     this.entries = answer.entries
     this.more = answer.more ?? false
     this.error = answer.error ?? null
+    this.isIncomplete = answer.isIncomplete ?? false
     this.lines = answer.lines ?? {}
     this.partlySearched = answer.partlySearched ?? []
     this.isIndexing = answer.isIndexing ?? false

@@ -1,6 +1,7 @@
 // The folders and files that others share with this user: their names, and which of them are new on this device.
 import * as members from '../api/members'
 import { homeOf } from '../api/place'
+import type { Entry } from '../api/types'
 import { t } from '../words/words'
 import { nameOf, parentOf } from './path'
 
@@ -12,7 +13,9 @@ class Shared {
   #told = 0
   #key = ''
   unseen = $derived((this.folders ?? []).filter(({ since }) => Date.parse(since) > this.#seen))
-  spaces = $derived((this.folders ?? []).filter(({ space }) => space).sort((a, b) => a.name.localeCompare(b.name)))
+  spaces = $derived((this.folders ?? []).filter(({ space }) => space).sort((a, b) => a.title.localeCompare(b.title)))
+  /** The spaces, and then the folders, into which the user may put entries. */
+  targets = $derived([...this.spaces, ...(this.folders ?? []).filter(({ space, entry }) => !space && !entry)].filter(({ role }) => role !== 'viewer'))
 
   belongTo(user: string): void {
     this.#key = `onggi.seen.${user}`
@@ -39,13 +42,28 @@ class Shared {
   title(path: string): string {
     if (!path) return t('files_home')
     if (path !== homeOf(path)) return nameOf(path)
-    return this.#at(path)?.name ?? t('nav_with_me')
+    return this.#at(path)?.title ?? t('nav_with_me')
   }
 
   /** Returns the folder of an entry, as it is shown beside its name. */
   place(path: string): string {
-    const [home, parent] = [homeOf(path), parentOf(path)]
-    return home ? this.title(home) + parent.slice(home.length) : parent || t('files_home')
+    return this.isTop(path) ? t('nav_with_me') : this.location(parentOf(path))
+  }
+
+  /** Returns a path as it is shown: with the name of its drive first. */
+  location(path: string): string {
+    const home = homeOf(path)
+    return this.title(home) + path.slice(home.length)
+  }
+
+  /** Whether this is what another user has shared, and not something in it. */
+  isTop(path: string): boolean {
+    return this.isSingle(path) || (path !== '' && path === homeOf(path))
+  }
+
+  /** Whether the user may move, rename and delete all of these. */
+  mayTake(entries: Entry[]): boolean {
+    return !entries.some(({ path }) => this.isForLooking(path) || this.isTop(path))
   }
 
   /** Whether this is a file that is shared without its folder. */

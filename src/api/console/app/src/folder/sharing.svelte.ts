@@ -1,7 +1,9 @@
-// Which entries of the user's own drive have links or members. Members are only asked for what is on the screen.
+// Which entries have links or members, in the drives that the user manages. Members are only asked for what is on the screen.
 import * as links from '../api/links'
 import * as members from '../api/members'
+import { homeOf } from '../api/place'
 import type { ShareLink } from '../api/types'
+import { shared } from './shared.svelte'
 
 export interface Marks {
   hasLink: boolean
@@ -18,10 +20,10 @@ const REMEMBERED_MAX = 5000
 const isOpen = ({ expires, downloads, max_downloads }: ShareLink) => (!expires || Date.parse(expires) > Date.now()) && downloads < (max_downloads ?? Infinity)
 
 class Sharing {
-  #linked = $state.raw<ReadonlySet<string | null>>(new Set())
+  #linked = $state.raw<ReadonlySet<string>>(new Set())
   #members = $state.raw<Record<string, number>>({})
   #changes = $state(0)
-  #fresh = { since: -Infinity, changes: 0, paths: [] as string[] }
+  #fresh = { since: -Infinity, changes: 0, homes: [] as string[], paths: [] as string[] }
 
   of = (path: string): Marks => ({ hasLink: this.#linked.has(path), members: this.#members[path] ?? 0 })
 
@@ -32,25 +34,28 @@ class Sharing {
   /** For effects, which then run again after a change. Returns how to cancel. */
   watch(paths: string[]): () => void {
     const changes = this.#changes
-    // A listing is of use without its marks.
-    const timer = setTimeout(() => this.#ask(paths.filter((path) => !members.isShared(path)), changes).catch(() => {}), QUIET_MS)
+    const managed = paths.filter((path) => shared.isManaged(path))
+    const timer = setTimeout(() => {
+      // A listing is of use without its marks.
+      for (const home of new Set(managed.map(homeOf))) this.#ask(home, managed.filter((path) => homeOf(path) === home), changes).catch(() => {})
+    }, QUIET_MS)
     return () => clearTimeout(timer)
   }
 
-  async #ask(paths: string[], changes: number): Promise<void> {
-    if (paths.length === 0) return
+  async #ask(home: string, paths: string[], changes: number): Promise<void> {
     const isStale = changes !== this.#fresh.changes || performance.now() - this.#fresh.since > FRESH_MS
-    if (isStale) this.#fresh = { since: performance.now(), changes, paths: [] }
+    if (isStale) this.#fresh = { since: performance.now(), changes, homes: [], paths: [] }
     const fresh = this.#fresh
     const unknown = paths.filter((path) => !fresh.paths.includes(path))
     fresh.paths.push(...unknown)
-    if (isStale) {
-      const all = await links.list()
-      if (fresh === this.#fresh) this.#linked = new Set(all.filter(isOpen).map(({ path }) => path ?? null))
+    if (!fresh.homes.includes(home)) {
+      fresh.homes.push(home)
+      const linked = (await links.list(home)).filter(isOpen).flatMap(({ path }) => path ?? [])
+      if (fresh === this.#fresh) this.#linked = new Set([...[...this.#linked].filter((path) => homeOf(path) !== home), ...linked])
     }
     for (let from = 0; from < unknown.length; from += PATHS_MAX) {
       const some = unknown.slice(from, from + PATHS_MAX)
-      const counts = await members.count(some)
+      const counts = await members.count(home, some)
       if (changes !== this.#fresh.changes) return
       const all = Object.entries({ ...this.#members, ...Object.fromEntries(some.map((path, index) => [path, counts[index] ?? 0])) })
       this.#members = Object.fromEntries(all.filter(([, count]) => count > 0).slice(-REMEMBERED_MAX))

@@ -1,4 +1,4 @@
-// The entries of the user's own drive that have a star.
+// The entries to which the user has given a star, in all drives.
 import * as files from '../api/files'
 import type { Entry } from '../api/types'
 
@@ -7,7 +7,8 @@ class Stars {
   #changes = 0
 
   async load(): Promise<Entry[]> {
-    const [entries, changes] = [[] as Entry[], this.#changes]
+    const changes = this.#changes
+    const entries = await files.listStarredOfOthers()
     let cursor: string | null = null
     do {
       const page = await files.listStarred(cursor)

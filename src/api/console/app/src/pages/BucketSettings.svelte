@@ -136,7 +136,7 @@
         {#snippet children(values)}
           <Field label={t('events_target')} {...asTyped} list="targets" bind:value={values.target} />
           <datalist id="targets">
-            {#each targets.value ?? [] as target (target.name)}<option value={target.name}>{target.url}</option>{/each}
+            {#each targets.value ?? [] as target (target.id)}<option value={target.id}>{target.url}</option>{/each}
           </datalist>
           {#if values.target}
             <div>

@@ -4,18 +4,16 @@
   import { dialogs } from '../app/dialogs.svelte'
   import { listen } from '../app/live'
   import { driveAddress, router } from '../app/route.svelte'
-  import { toasts } from '../app/toasts.svelte'
   import * as files from '../api/files'
   import { homeOf } from '../api/place'
   import type { Entry } from '../api/types'
   import * as actions from '../folder/actions'
-  import { clipboard } from '../folder/clipboard.svelte'
   import EntryGrid from '../folder/EntryGrid.svelte'
   import { folder } from '../folder/folder.svelte'
   import FolderBar from '../folder/FolderBar.svelte'
   import { chain, parentOf } from '../folder/path'
   import { picturesOf } from '../folder/pictures'
-  import { dragged, Selection } from '../folder/selection.svelte'
+  import { Selection } from '../folder/selection.svelte'
   import { shared } from '../folder/shared.svelte'
   import ShareMarks from '../folder/ShareMarks.svelte'
   import { sharing } from '../folder/sharing.svelte'
@@ -30,20 +28,20 @@
   import { receive } from '../upload/receive'
   import { tray } from '../upload/tray.svelte'
   import { inWords } from '../words/errors'
-  import { managing, t } from '../words/words'
+  import { harmless, managing, t } from '../words/words'
 
   const { path }: { path: string } = $props()
   const selection = new Selection()
   const chosen = $derived(selection.entries(folder.entries))
   const name = $derived(shared.title(path))
   const home = $derived(homeOf(path))
-  const dropOn = (to: string) => (to === path || shared.isForLooking(to) ? undefined : () => void actions.move(chosen, to))
+  const dropOn = (to: string) => actions.moverTo(chosen, to)
   const steps = $derived([
     ...(shared.isInSpace(path) ? [] : home ? [{ title: t('nav_with_me'), address: '/with-me' }] : [{ title: t('files_home'), address: driveAddress(''), drop: dropOn('') }]),
     ...chain(path).map((step) => ({ title: shared.title(step), address: driveAddress(step), drop: dropOn(step) })),
   ])
   /** Links and members of a folder also reach everything below it. */
-  const above = $derived(['/', ...chain(path)])
+  const above = $derived([...(home ? [] : ['/']), ...chain(path)])
   const marks = $derived(above.map(sharing.of))
   let fileInput = $state<HTMLInputElement>()
   let folderInput = $state<HTMLInputElement>()
@@ -69,12 +67,7 @@
     if (tray.active === 0) void folder.refresh()
   })
 
-  $effect(() => {
-    dragged.entries = selection.isDragged && !shared.isForLooking(path) ? chosen : []
-    return () => (dragged.entries = [])
-  })
-
-  $effect(() => (home ? undefined : sharing.watch(above)))
+  $effect(() => sharing.watch(above))
 
   const share = () => actions.attempt(async () => (dialogs.open = { is: 'share', entry: await files.metadata(path) }))
 
@@ -82,16 +75,9 @@
     const control = event.ctrlKey || event.metaKey
     if (actions.pressed(event, entries)) return
     if (event.key === 'Backspace' && path) router.go(driveAddress(parentOf(path)))
-    else if (control && event.key === 'x') hold(entries, true)
-    else if (control && event.key === 'c') hold(entries, false)
     else if (event.key === 'u' && !control) fileInput?.click()
     else return
     event.preventDefault()
-  }
-
-  function hold(entries: Entry[], cut: boolean) {
-    clipboard.hold(entries, cut)
-    toasts.say(t(cut ? 'clipboard_cut' : 'clipboard_copied', { count: entries.length }))
   }
 
   async function picked(event: Event & { currentTarget: HTMLInputElement }) {
@@ -104,16 +90,17 @@
   /** Pastes entries of the drive. `DropZone` handles pasted local files. */
   function onpaste(event: ClipboardEvent) {
     const hasFiles = event.clipboardData?.types.includes('Files')
-    if (!hasFiles && !isTyping(event)) void clipboard.paste(path)
+    if (!hasFiles && !isTyping(event)) actions.paste(path)
   }
 </script>
 
 <svelte:window {onpaste} />
+<svelte:head><title>{harmless(name)} · {t('product')}</title></svelte:head>
 
 <h1 class="only-read-aloud">{name}</h1>
 <FolderBar chosen={chosen.length} {steps} items={actions.menuOf(chosen, folder.entries)} isDragging={selection.isDragged}>
   {#snippet tools()}
-    {#if !home}<span class="marks"><ShareMarks hasLink={marks.some(({ hasLink }) => hasLink)} members={Math.max(...marks.map(({ members }) => members))} /></span>{/if}
+    {#if shared.isManaged(path)}<span class="marks"><ShareMarks hasLink={marks.some(({ hasLink }) => hasLink)} members={Math.max(...marks.map(({ members }) => members))} /></span>{/if}
     <ViewSwitch />
     {#if !shared.isForLooking(path)}<IconButton icon="pulse" label={t('activity')} onclick={() => (dialogs.open = { is: 'activity', folder: path })} />{/if}
   {/snippet}
@@ -146,18 +133,19 @@
   open={(entry) => actions.open(entry, folder.entries)}
   {key}
   items={actions.menuOf(chosen, folder.entries)}
-  dropInto={(entry, entries) => void actions.move(entries, entry.path)}
+  dropInto={(entry, entries) => actions.moverTo(entries, entry.path)?.()}
   receive={(entry, data) => receive(entry.path, data)}
   tiles={view.tiles}
   {picturesOf}
   marksShared
+  authorOf={actions.authorOf}
   isLoading={folder.loading}
 >
   {#snippet empty()}
     {#if !folder.error}
       <Jar size={64} />
       <p><strong>{t('folder_empty')}</strong></p>
-      <p>{t('folder_empty_hint')}</p>
+      {#if !shared.isForLooking(path)}<p>{t('folder_empty_hint')}</p>{/if}
     {/if}
   {/snippet}
 </EntryGrid>

@@ -1,14 +1,16 @@
-<!-- All pictures and videos of the user's drive by month, the newest first. Only rows near the visible area are rendered. -->
+<!-- All pictures and videos of the user's drive and spaces by month, the newest first. Only rows near the visible area are rendered. -->
 <script lang="ts">
   import { tick, untrack } from 'svelte'
+  import { pathOf } from '../api/members'
   import type { Entry } from '../api/types'
   import { menuOf, open, pressed } from '../folder/actions'
   import ContextMenu from '../folder/ContextMenu.svelte'
-  import { Found, searched } from '../folder/found.svelte'
+  import { Found, searchedIn } from '../folder/found.svelte'
   import { iconOf } from '../folder/kind'
   import { modifiedOf, sorted } from '../folder/order'
   import Picture from '../folder/Picture.svelte'
   import { picturesOf } from '../folder/pictures'
+  import { shared } from '../folder/shared.svelte'
   import Icon from '../ui/Icon.svelte'
   import Notice from '../ui/Notice.svelte'
   import Page from '../ui/Page.svelte'
@@ -23,7 +25,10 @@
   /** `from` and `to` are indexes of photos. A row that begins a month has its `heading` above it. */
   type Row = { top: number; from: number; to: number; heading?: string }
 
-  const found = new Found((signal) => searched('', { query: '', kinds: ['image', 'video'] }, PHOTOS_MAX, signal))
+  const found = new Found(async (signal) => {
+    if (!shared.folders) await shared.load()
+    return searchedIn(['', ...shared.spaces.map(pathOf)], { query: '', kinds: ['image', 'video'] }, PHOTOS_MAX, signal)
+  })
   let gallery = $state<HTMLElement>()
   let scrollTop = $state(0)
   let width = $state(0)

@@ -4,7 +4,7 @@
   import type { Conditions, SearchKind } from '../api/files'
   import { pathOf } from '../api/members'
   import { router, searchAddress, type Sought } from '../app/route.svelte'
-  import { Found, searched, type Findings } from '../folder/found.svelte'
+  import { Found, searched, searchedIn, type Findings } from '../folder/found.svelte'
   import Results from '../folder/Results.svelte'
   import { shared } from '../folder/shared.svelte'
   import Choice from '../ui/Choice.svelte'
@@ -53,16 +53,9 @@
     if (isEmpty(asked)) return { entries: [] }
     const conditions = conditionsOf(asked)
     if (asked.isWithin) return searched(asked.folder, conditions, RESULTS_MAX, signal)
-    const all = await searched('', conditions, RESULTS_MAX, signal)
-    const failed = (error: unknown) => void (all.error = error)
-    await shared.load().catch(failed)
-    for (const folder of shared.folders ?? []) {
-      const some = await searched(pathOf(folder), conditions, RESULTS_MAX - all.entries.length || 1, signal).catch(failed)
-      all.entries.push(...(some?.entries ?? []))
-      all.more ||= some?.more || all.entries.length > RESULTS_MAX
-      if (all.more) break
-    }
-    return { ...all, entries: all.entries.slice(0, RESULTS_MAX) }
+    const problem = await shared.load().catch((error: unknown) => error)
+    const all = await searchedIn(['', ...(shared.folders ?? []).map(pathOf)], conditions, RESULTS_MAX, signal)
+    return { ...all, error: all.error ?? problem }
   }
 </script>
 

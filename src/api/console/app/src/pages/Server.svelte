@@ -2,7 +2,7 @@
 <script lang="ts">
   import * as api from '../api/cluster'
   import { Asked, repeat } from '../app/asked.svelte'
-  import { router, type ServerTab } from '../app/route.svelte'
+  import type { ServerTab } from '../app/route.svelte'
   import Cluster from '../server/Cluster.svelte'
   import Directory from '../server/Directory.svelte'
   import { safetyOf, troublesOf } from '../server/health'
@@ -16,6 +16,7 @@
   import Users from '../server/Users.svelte'
   import Notice from '../ui/Notice.svelte'
   import Page from '../ui/Page.svelte'
+  import Tabs from '../ui/Tabs.svelte'
   import { t } from '../words/words'
 
   const { tab }: { tab: ServerTab } = $props()
@@ -37,11 +38,7 @@
 </script>
 
 <Page title={overview.value ? t('server_of', { name: overview.value.cluster.name }) : t('nav_server')}>
-  <nav aria-label={t('server_tabs')}>
-    {#each tabs as [name, address] (name)}
-      <a href={address} onclick={router.follow} aria-current={name === tab ? 'page' : undefined}>{t(`server_tab_${name}`)}</a>
-    {/each}
-  </nav>
+  <Tabs label={t('server_tabs')} tabs={tabs.map(([name, address]) => ({ text: t(`server_tab_${name}`), address, isOpen: name === tab }))} />
   {#if tab === 'cluster'}
     <Cluster {overview} everyMs={LOOK_MS} />
   {:else if tab === 'teams'}
@@ -66,31 +63,6 @@
 </Page>
 
 <style>
-  nav {
-    display: flex;
-    flex: none;
-    flex-wrap: wrap;
-    max-width: 46rem;
-    border-bottom: 1px solid var(--line);
-  }
-  a {
-    display: flex;
-    align-items: center;
-    min-height: var(--target);
-    margin-bottom: -1px;
-    padding: 0 var(--gap-3);
-    color: var(--ink-soft);
-    text-decoration: none;
-    border-bottom: 2px solid transparent;
-  }
-  a:hover {
-    color: var(--ink);
-  }
-  a[aria-current] {
-    font-weight: 600;
-    color: var(--clay-strong);
-    border-color: var(--clay);
-  }
   p {
     max-width: 46rem;
     color: var(--ink-soft);

@@ -1,6 +1,7 @@
 <!-- The page of a share link. Visitors see only what is shared, and nothing of the account. -->
 <script lang="ts">
   import { untrack } from 'svelte'
+  import { detector } from '../api/contents'
   import { ApiError } from '../api/http'
   import * as share from '../api/share'
   import type { Entry, FileEntry } from '../api/types'
@@ -180,7 +181,7 @@
 </div>
 {#if preview?.type === 'file'}
   {#await import('../panels/Preview.svelte').catch((error) => (router.closePreview(), toasts.failed(error))) then loaded}
-    {#if loaded}<loaded.default entry={preview} among={entries} {addressOf} {thumbnailOf} close={router.closePreview} stepped={open} />{/if}
+    {#if loaded}<loaded.default entry={preview} among={entries} {addressOf} {thumbnailOf} detect={detector(token)} close={router.closePreview} stepped={open} />{/if}
   {/await}
 {/if}
 <Tray />

@@ -1,15 +1,22 @@
-<!-- All share links of the user. -->
+<!-- All share links of the user's drive, and of the spaces that the user manages. -->
 <script lang="ts">
   import * as links from '../api/links'
+  import { pathOf } from '../api/members'
   import type { ShareLink } from '../api/types'
   import { attempt } from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
   import LinkRow from '../panels/LinkRow.svelte'
   import Card from '../ui/Card.svelte'
   import Page from '../ui/Page.svelte'
   import { t } from '../words/words'
 
   let list = $state.raw<ShareLink[] | null>(null)
-  const load = () => attempt(async () => (list = await links.list()))
+  const load = () =>
+    attempt(async () => {
+      await shared.load()
+      const homes = ['', ...shared.spaces.map(pathOf).filter((home) => shared.isManaged(home))]
+      list = (await Promise.all(homes.map(links.list))).flat()
+    })
   void load()
 </script>
 
@@ -24,9 +31,3 @@
     {/if}
   </Card>
 </Page>
-
-<style>
-  ul > :global(li:first-child) {
-    border-top: 0;
-  }
-</style>

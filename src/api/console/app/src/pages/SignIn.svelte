@@ -55,7 +55,7 @@
         <Jar size={52} />
         <h1>{t('product')}</h1>
       </header>
-      <Field label={t('signin_user')} name="username" autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
+      <Field label={t('signin_who')} name="username" autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
       <Field label={t('signin_password')} name="password" type="password" autocomplete="current-password" required bind:value={password} />
       <p class="problem" role="alert">{problem}</p>
       <Button type="submit" weight="main" disabled={busy}>{busy ? t('signin_busy') : t('signin_submit')}</Button>

@@ -1,20 +1,26 @@
 <!-- Deleted entries, which can be restored. -->
 <script lang="ts">
   import * as files from '../api/files'
+  import { pathOf } from '../api/members'
   import { placeOf } from '../api/place'
   import type { Entry, TrashItem } from '../api/types'
+  import { trashAddress } from '../app/route.svelte'
+  import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import EntryGrid from '../folder/EntryGrid.svelte'
   import EntryMenu, { type Item } from '../folder/EntryMenu.svelte'
   import { inOrder, sizeOf, type Order } from '../folder/order'
+  import { child } from '../folder/path'
   import { Selection } from '../folder/selection.svelte'
   import { shared } from '../folder/shared.svelte'
+  import FolderPicker from '../panels/FolderPicker.svelte'
   import Button from '../ui/Button.svelte'
   import ConfirmPurge from '../ui/ConfirmPurge.svelte'
   import Icon from '../ui/Icon.svelte'
   import Page from '../ui/Page.svelte'
-  import { bytes, shortDate, t } from '../words/words'
+  import Tabs from '../ui/Tabs.svelte'
+  import { bytes, harmless, shortDate, t } from '../words/words'
 
   /** The prefix of a team space, or empty. */
   const { home }: { home: string } = $props()
@@ -26,6 +32,9 @@
   let loading = $state(true)
   let order = $state.raw<Order>({ by: 'modified', down: true })
   let sure = $state.raw<Entry[] | 'all' | null>(null)
+  /** The entries for which a folder is being picked. */
+  let placing = $state.raw<Entry[] | null>(null)
+  const homes = $derived(['', ...shared.targets.filter(({ space }) => space).map(pathOf)])
 
   /** In the list, an entry has the id of its item, and the time of its deletion. */
   const listed = ({ trashed: id, entry, deleted }: TrashItem): Entry => (entry.type === 'file' ? { ...entry, id, client_modified: deleted } : { ...entry, id, created: deleted })
@@ -35,6 +44,7 @@
   const total = (some: Entry[]) => bytes(some.reduce((sum, entry) => sum + (sizeOf(entry) ?? 0), 0))
   const allActions: Item[] = [
     { word: 'trash_restore', icon: 'retry', run: () => void restore(chosen) },
+    { word: 'trash_restore_to', icon: 'move', run: () => (placing = chosen) },
     { word: 'purge', icon: 'trash', run: () => (sure = chosen), danger: true },
   ]
   const mayPurge = $derived(shared.isManaged(home))
@@ -61,12 +71,15 @@
     return attempt(() => action().finally(load))
   }
 
-  const restore = (some: Entry[]) =>
+  /** Without a `folder`, each entry returns to its former place. */
+  const restore = (some: Entry[], folder?: string) =>
     change(async () => {
       let path = ''
       // The last deleted first: a folder must be back before the files that were deleted from it earlier.
-      for (const { id } of some.toSorted((a, b) => numberOf(b) - numberOf(a))) path = (await files.undelete(id)).path
-      toasts.say(some.length === 1 ? t('trash_restored', { path: placeOf(path).inner }) : t('held_undone', { count: some.length }))
+      for (const { id, name } of some.toSorted((a, b) => numberOf(b) - numberOf(a))) {
+        path = (await files.undelete(id, folder === undefined ? undefined : child(folder, name))).path
+      }
+      toasts.say(some.length === 1 ? t('trash_restored', { path: shared.location(path) }) : t('held_undone', { count: some.length }))
     })
 
   const purge = (what: Entry[] | 'all') =>
@@ -74,6 +87,11 @@
       if (what === 'all') await files.emptyTrash(home)
       else for (const { id } of what) await files.purge(id)
     })
+
+  function deleterOf({ id }: Entry): string {
+    const name = byId.get(id)?.deleted_by ?? t('author_deleted')
+    return home || name !== session.user ? name : ''
+  }
 
   function timeOf({ id }: Entry): string {
     const item = byId.get(id)
@@ -94,6 +112,9 @@
       {/if}
     </div>
   {/snippet}
+  {#if homes.length > 1}
+    <Tabs label={t('search_place')} tabs={homes.map((one) => ({ text: harmless(shared.title(one)), address: trashAddress(one), isOpen: one === home }))} />
+  {/if}
   <EntryGrid
     {entries}
     {selection}
@@ -104,6 +125,7 @@
     items={menu}
     placeOf={(entry) => shared.place(entry.path)}
     times={{ heading: 'trash_deleted', of: timeOf }}
+    authorOf={deleterOf}
     isLoading={loading}
   >
     {#snippet empty()}<Icon name="trash" size={40} /><p>{t('trash_empty')}</p>{/snippet}
@@ -113,6 +135,11 @@
   </p>
 </Page>
 
+{#if placing}
+  {@const some = placing}
+  {@const title = t('trash_restore_title', { count: some.length, name: some[0]?.name ?? '' })}
+  <FolderPicker {title} action={t('trash_restore_here')} start={home} pick={(folder) => void restore(some, folder)} close={() => (placing = null)} />
+{/if}
 {#if sure}
   {@const what = sure}
   {@const title = what === 'all' ? t('trash_purge_all') : what.length === 1 && what[0] ? what[0].name : t('entries', { count: what.length })}

@@ -7,9 +7,11 @@
   import * as members from '../api/members'
   import type { FileEntry } from '../api/types'
   import { attempt, open } from '../folder/actions'
+  import { iconOf } from '../folder/kind'
   import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
+  import Confirm, { type Question } from '../ui/Confirm.svelte'
   import IconButton from '../ui/IconButton.svelte'
   import Page from '../ui/Page.svelte'
   import Row from '../ui/Row.svelte'
@@ -19,6 +21,7 @@
   /** The roots of those that were unseen. They keep their mark until the page is left. */
   const fresh = new SvelteSet<string>()
   let input = $state<HTMLInputElement>()
+  let question = $state.raw<Question | null>(null)
   let replaced = ''
 
   // An upload or a dialog may have changed a file.
@@ -30,11 +33,10 @@
     if (shared.unseen.length > 0) shared.markSeen()
   })
 
-  const leave = (root: string) =>
-    attempt(async () => {
-      await members.leave(root)
-      await shared.load()
-    })
+  function leave({ root, title, space }: members.SharedFolder) {
+    const run = () => members.leave(root).then(() => shared.load())
+    question = { title: t('with_me_leave_sure', { name: title }), text: t(space ? 'with_me_leave_space' : 'with_me_leave_text'), action: t('with_me_leave'), danger: true, run }
+  }
 
   function pick({ path }: FileEntry) {
     replaced = path
@@ -53,15 +55,15 @@
     {#if shared.folders && shared.folders.length > 0}
       <ul>
         {#each shared.folders as folder (folder.root)}
-          {@const { name, owner, role, team, entry } = folder}
-          {@const since = t('with_me_since', { owner, date: dateTime(folder.since) })}
-          <Row {name} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t('with_me_folder')} · {since}{team ? ` · ${team}` : ''}">
+          {@const { title: name, owner_title: owner, role, team, entry, space } = folder}
+          {@const since = t(space ? 'with_me_member_since' : 'with_me_since', { owner, date: dateTime(folder.since) })}
+          <Row {name} icon={entry ? iconOf(entry) : space ? 'space' : 'folder'} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t(space ? 'with_me_space' : 'with_me_folder')} · {since}{team ? ` · ${team}` : ''}">
             {#if entry && role === 'editor'}
               <IconButton icon="upload" label={t('with_me_replace', { name })} onclick={() => pick(entry)} />
               <IconButton icon="history" label={t('versions_of', { name })} onclick={() => (dialogs.open = { is: 'versions', entry, among: [] })} />
             {/if}
-            <Button weight="main" aria-label={t('with_me_open', { name })} onclick={() => (entry ? open(entry, []) : router.go(driveAddress(members.pathOf(folder))))}>{t('open')}</Button>
-            {#if !team}<Button aria-label={t('with_me_leave_folder', { name })} onclick={() => leave(folder.root)}>{t('with_me_leave')}</Button>{/if}
+            <Button aria-label={t('with_me_open', { name })} onclick={() => (entry ? open(entry, []) : router.go(driveAddress(members.pathOf(folder))))}>{t('open')}</Button>
+            {#if !team}<Button weight="quiet" danger aria-label={t('with_me_leave_folder', { name })} onclick={() => leave(folder)}>{t('with_me_leave')}</Button>{/if}
           </Row>
         {/each}
       </ul>
@@ -70,4 +72,5 @@
     {/if}
   </Card>
 </Page>
+{#if question}<Confirm {question} close={() => (question = null)} />{/if}
 <input type="file" hidden bind:this={input} onchange={picked} />

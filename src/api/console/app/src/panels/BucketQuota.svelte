@@ -7,7 +7,7 @@
   import Button from '../ui/Button.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
   import SizeField from '../ui/SizeField.svelte'
-  import { asSet, bytes, t } from '../words/words'
+  import { t, usedOf } from '../words/words'
 
   const { bucket, changed }: { bucket: admin.Bucket; changed: () => Promise<unknown> } = $props()
   let quota = $state(untrack(() => bucket.quota_bytes))
@@ -24,7 +24,7 @@
   <p>{t('bucket_quota_drive', { name: bucket.owner })}</p>
 {:else}
   <div>
-    <p><strong>{bucket.quota_bytes === null ? t('now_quota_off') : t('quota_of', { used: bytes(bucket.bytes), limit: asSet(bucket.quota_bytes) })}</strong></p>
+    <p><strong>{bucket.quota_bytes === null ? t('now_quota_off') : usedOf(bucket.bytes, bucket.quota_bytes)}</strong></p>
     <p class="about">{t('bucket_quota_text')}</p>
   </div>
   <ShortForm submit={save}>

@@ -8,6 +8,8 @@
 <script lang="ts">
   import { tick, untrack } from 'svelte'
   import * as comments from '../api/comments'
+  import { lookAgain } from '../app/live'
+  import { folder } from '../folder/folder.svelte'
   import Button from '../ui/Button.svelte'
   import Confirm from '../ui/Confirm.svelte'
   import IconButton from '../ui/IconButton.svelte'
@@ -36,7 +38,11 @@
     const mine = ++loads
     try {
       const all = await comments.list(file)
-      if (mine === loads) [list, error] = [all, null]
+      if (mine !== loads) return
+      if (list && list.length !== all.length) lookAgain()
+      list = all
+      error = null
+      folder.countComments(file, all.length)
     } catch (failure) {
       if (mine === loads) error = failure
     }

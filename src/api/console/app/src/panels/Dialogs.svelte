@@ -4,12 +4,14 @@
   import { router } from '../app/route.svelte'
   import { toasts } from '../app/toasts.svelte'
   import * as actions from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
+  import Confirm from '../ui/Confirm.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Conflict from '../upload/Conflict.svelte'
   import FilesFromApps from '../upload/FilesFromApps.svelte'
   import { managing, t } from '../words/words'
-  import FolderPicker from './FolderPicker.svelte'
   import Keys from './Keys.svelte'
+  import MoveTo from './MoveTo.svelte'
   import NameDialog from './NameDialog.svelte'
 
   const open = $derived(dialogs.open)
@@ -30,7 +32,11 @@
   {@const { entry } = open}
   <NameDialog title={t('rename_title', { name: entry.name })} label={t('rename_name')} name={entry.name} {close} submit={(name) => void actions.rename(entry, name)} />
 {:else if open?.is === 'move' || open?.is === 'copy'}
-  <FolderPicker entries={open.entries} copying={open.is === 'copy'} {close} />
+  <MoveTo entries={open.entries} copying={open.is === 'copy'} {close} />
+{:else if open?.is === 'move across'}
+  {@const { entries, to } = open}
+  {@const title = t('move_sure', { count: entries.length, name: entries[0]?.name ?? '', place: shared.title(to) })}
+  <Confirm question={{ title, text: actions.warningOf(entries, to), action: t('move_do'), run: async () => void actions.move(entries, to) }} {close} />
 {:else if open?.is === 'share'}
   {@const { entry } = open}
   {#await managing(import('./Share.svelte')).catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}

@@ -1,7 +1,7 @@
 <!-- Edits a text file. Invariants: saving never replaces a revision other than the one that was read, and text can
      only be changed if all of it was decoded, in an encoding that is certain or that the user has confirmed. -->
 <script lang="ts">
-  import { fileText } from '../api/contents'
+  import { detector } from '../api/contents'
   import * as files from '../api/files'
   import { ApiError, errorOf } from '../api/http'
   import type { FileEntry } from '../api/types'
@@ -36,7 +36,7 @@
     const response = await fetch(files.contentAddress(file.id, { rev: file.rev })).catch(() => Promise.reject(new ApiError(0, 'offline', '')))
     if (!response.ok) throw errorOf(response.status, await response.text())
     const content = new Uint8Array(await response.arrayBuffer())
-    return { file, content, found: await decoded(content, false, () => fileText(file)) }
+    return { file, content, found: await decoded(content, detector()) }
   })
   const original = $derived(chosen ?? read.value?.found)
   const isCertain = $derived(original !== undefined && original.isIntact && !original.isGuess)

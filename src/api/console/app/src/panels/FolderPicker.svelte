@@ -1,25 +1,54 @@
-<!-- Asks for the destination folder of a move or a copy. -->
+<!-- Asks for a folder. One that is missing can be created. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
   import * as files from '../api/files'
+  import { pathOf } from '../api/members'
   import { homeOf } from '../api/place'
   import type { Entry } from '../api/types'
-  import * as actions from '../folder/actions'
+  import { lookAgain } from '../app/live'
   import { sorted } from '../folder/order'
-  import { isWithin, parentOf } from '../folder/path'
+  import { child, parentOf } from '../folder/path'
   import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
+  import Choice from '../ui/Choice.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
   import IconButton from '../ui/IconButton.svelte'
+  import Notice from '../ui/Notice.svelte'
   import { inWords } from '../words/errors'
-  import { t } from '../words/words'
+  import { harmless, t } from '../words/words'
+  import NameDialog from './NameDialog.svelte'
 
-  const { entries, copying, close }: { entries: Entry[]; copying: boolean; close: () => void } = $props()
+  interface Props {
+    title: string
+    /** The text of the button that picks the open folder. */
+    action: string
+    start: string
+    /** Whether the folder may be in another drive than `start`. */
+    offersDrives?: boolean
+    /** Folders that cannot be opened. */
+    isBarred?: (path: string) => boolean
+    /** Folders that can be opened, but not picked. */
+    isUseless?: (path: string) => boolean
+    warningOf?: (path: string) => string
+    pick: (path: string) => void
+    close: () => void
+  }
+  const { title, action, start, offersDrives = false, isBarred, isUseless, warningOf, pick, close }: Props = $props()
 
-  // svelte-ignore state_referenced_locally
-  let at = $state(parentOf(entries[0]?.path ?? ''))
-  let folders = $derived(foldersOf(at))
-  const barred = (path: string) => !copying && entries.some((entry) => entry.type === 'folder' && isWithin(path, entry.path))
+  let at = $state(untrack(() => start))
+  let isNaming = $state(false)
+  let problem = $state('')
+  let list = $state<HTMLElement>()
+  const folders = $derived(foldersOf(at))
+  const warning = $derived(warningOf?.(at))
+  const drives = $derived([
+    ['', t('files_home')] as const,
+    ...shared.targets.map((one) => [pathOf(one), harmless(one.space ? one.title : `${one.title} (${one.owner_title})`)] as const),
+  ])
+
+  // The list may be half a minute old.
+  if (untrack(() => offersDrives)) void shared.load().catch(() => {})
 
   async function foldersOf(path: string): Promise<Entry[]> {
     const found: Entry[] = []
@@ -31,24 +60,37 @@
     }
   }
 
-  function done() {
-    void (copying ? actions.copy(entries, at) : actions.move(entries, at))
-    close()
+  /** The focus must not leave the dialog with the button that has it. */
+  function enter(path: string) {
+    at = path
+    problem = ''
+    list?.focus()
+  }
+
+  async function create(name: string) {
+    try {
+      enter((await files.createFolder(child(at, name))).path)
+      lookAgain()
+    } catch (error) {
+      problem = inWords(error)
+    }
   }
 </script>
 
-<Dialog title={t(copying ? 'copy_title' : 'move_title', { count: entries.length })} {close}>
+<Dialog {title} {close}>
+  {#if offersDrives && drives.length > 1}<Choice label={t('search_place')} options={drives} bind:value={() => homeOf(at), (home) => (at = home)} />{/if}
   <div class="where">
-    <IconButton icon="left" label={t('folder_up')} disabled={at === homeOf(at)} onclick={() => (at = parentOf(at))} />
-    <strong>{shared.title(at)}</strong>
+    <IconButton icon="left" label={t('folder_up')} disabled={at === homeOf(at)} onclick={() => enter(parentOf(at))} />
+    <strong>{harmless(shared.location(at))}</strong>
+    <IconButton icon="plus" label={t('new_folder')} onclick={() => (isNaming = true)} />
   </div>
-  <ul>
+  <ul tabindex="-1" bind:this={list}>
     {#await folders}
       <li class="note">{t('loading')}</li>
-    {:then list}
-      {#each list as entry (entry.id)}
+    {:then found}
+      {#each found as entry (entry.id)}
         <li>
-          <button type="button" disabled={barred(entry.path)} onclick={() => (at = entry.path)}><Icon name="folder" />{entry.name}</button>
+          <button type="button" disabled={isBarred?.(entry.path)} onclick={() => enter(entry.path)}><Icon name="folder" />{harmless(entry.name)}</button>
         </li>
       {:else}
         <li class="note">{t('no_folders')}</li>
@@ -57,11 +99,13 @@
       <li class="note" role="alert">{inWords(error)}</li>
     {/await}
   </ul>
+  {#if problem}<Notice>{problem}</Notice>{:else if warning}<Notice tone="warn">{warning}</Notice>{/if}
   <div class="buttons">
     <Button onclick={close}>{t('cancel')}</Button>
-    <Button weight="main" disabled={barred(at)} onclick={done}>{t(copying ? 'copy_here' : 'move_here')}</Button>
+    <Button weight="main" disabled={isBarred?.(at) || isUseless?.(at)} onclick={() => (pick(at), close())}>{action}</Button>
   </div>
 </Dialog>
+{#if isNaming}<NameDialog title={t('new_folder')} label={t('new_folder_name')} submit={create} close={() => (isNaming = false)} />{/if}
 
 <style>
   .where,
@@ -73,8 +117,13 @@
   .buttons {
     justify-content: flex-end;
   }
+  strong {
+    flex: 1;
+    overflow-wrap: anywhere;
+  }
   ul {
-    height: 16rem;
+    height: min(16rem, 28dvh);
+    outline: none;
     overflow-y: auto;
     border: 1px solid var(--line);
     border-radius: var(--radius);

@@ -48,7 +48,7 @@
   <p>{t('give_text')}</p>
   <ShortForm submit={give}>
     <Field label={t('give_user')} required autocomplete="off" autocapitalize="none" list={id} {problem} bind:value={user} bind:input />
-    <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}{#each shared.spaces.filter(({ role }) => role !== 'viewer') as { root, name } (root)}<option value={name}></option>{/each}</datalist>
+    <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}{#each shared.spaces.filter(({ role }) => role !== 'viewer') as { root, name, title } (root)}<option value={name}>{title}</option>{/each}</datalist>
     <Button type="submit" weight="main" disabled={busy}>{t('give_submit')}</Button>
   </ShortForm>
 </Dialog>

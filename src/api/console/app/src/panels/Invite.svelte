@@ -3,13 +3,14 @@
   import * as api from '../api/mail'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { addressInput } from '../ui/address'
   import Button from '../ui/Button.svelte'
   import Choice from '../ui/Choice.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
   import NewSecrets from '../ui/NewSecrets.svelte'
   import SizeField from '../ui/SizeField.svelte'
-  import { t } from '../words/words'
+  import { languages, t } from '../words/words'
 
   const { close, changed }: { close: () => void; changed: () => Promise<unknown> } = $props()
   let address = $state('')
@@ -38,9 +39,9 @@
     <NewSecrets text={t('invite_pass_on', { address })} secrets={[[t('invite_link'), link]]} />
   {:else}
     <form {onsubmit}>
-      <Field label={t('mail_address')} type="email" required autocomplete="off" bind:value={address} />
+      <Field label={t('mail_address')} {...addressInput} required autocomplete="off" bind:value={address} />
       <Field label={t('invite_name')} autocomplete="off" autocapitalize="none" spellcheck="false" bind:value={name} />
-      <Choice label={t('mail_language')} options={api.languages} bind:value={language} />
+      <Choice label={t('mail_language')} options={languages} bind:value={language} />
       <SizeField label={t('user_quota')} bind:bytes={quota} />
       <label><input type="checkbox" bind:checked={isAdmin} />{t('user_admin')}</label>
       <div>

@@ -71,6 +71,14 @@
 </script>
 
 <div class="jobs" aria-live="polite">
+  {#each jobs.crossing as { id, text, done, all } (id)}
+    <div class="job" data-job="crossing">
+      <div class="words">
+        <p>{text}</p>
+        {#if all > 1}<div aria-live="off"><Meter label={text} part={done} whole={all} /><small>{t('copy_progress', { done, all })}</small></div>{/if}
+      </div>
+    </div>
+  {/each}
   {#each copies.value ?? [] as { id, to, entries, entries_done } (id)}
     {@const text = t('copy_running', { name: to.slice(to.lastIndexOf('/') + 1) })}
     <div class="job" data-job="copy">

@@ -4,6 +4,7 @@
   import type { ShareLink } from '../api/types'
   import { copyText, toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Icon from '../ui/Icon.svelte'
   import QrCode from '../ui/QrCode.svelte'
@@ -32,7 +33,7 @@
 </script>
 
 <li>
-  {#if path}<p class="path">{harmless(link.path ?? t('share_gone'))}</p>{/if}
+  {#if path}<p class="path">{harmless(typeof link.path === 'string' ? shared.location(link.path) : t('share_gone'))}</p>{/if}
   {#if link.url}
     {@const url = link.url}
     <div class="address">

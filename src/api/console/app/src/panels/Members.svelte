@@ -4,9 +4,13 @@
   import { homeOf } from '../api/place'
   import * as spaces from '../api/spaces'
   import * as teams from '../api/teams'
+  import { router } from '../app/route.svelte'
+  import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
+  import Confirm, { type Question } from '../ui/Confirm.svelte'
   import Row from '../ui/Row.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
   import { t } from '../words/words'
@@ -20,6 +24,7 @@
   const roles: members.MemberRole[] = $derived(path === homeOf(path) ? ['viewer', 'editor', 'manager'] : ['viewer', 'editor'])
   const kinds: Kind[] = ['user', 'team']
   let list = $state.raw<Member[]>([])
+  let question = $state.raw<Question | null>(null)
   const wish = $state<Member>({ kind: 'user', name: '', role: 'viewer' })
 
   const load = () =>
@@ -53,19 +58,22 @@
     await load()
   }
 
-  const remove = ({ kind, name }: Member) =>
-    attempt(async () => {
-      await (space ? spaces.remove(space, name, kind === 'team') : (kind === 'team' ? teams.unshare : members.remove)(path, name))
-      await load()
-    })
+  const drop = ({ kind, name }: Member) => (space ? spaces.remove(space, name, kind === 'team') : (kind === 'team' ? teams.unshare : members.remove)(path, name))
+
+  function remove(member: Member) {
+    const isLeaving = !space && path === homeOf(path) && member.kind === 'user' && member.name === session.user
+    if (!isLeaving) return attempt(() => drop(member).then(load))
+    const run = () => drop(member).then(() => shared.load()).then(() => router.go('/drive'))
+    question = { title: t('with_me_leave_sure', { name: shared.title(path) }), text: t('with_me_leave_space'), action: t('with_me_leave'), danger: true, run }
+  }
 </script>
 
 <div>
   <ShortForm submit={add}>
+    <NameField isTeam={wish.kind === 'team'} takesAddress={!space} bind:value={wish.name} />
     <select aria-label={t('member_kind')} bind:value={wish.kind}>
       {#each kinds as kind (kind)}<option value={kind}>{t(`member_kind_${kind}`)}</option>{/each}
     </select>
-    <NameField isTeam={wish.kind === 'team'} bind:value={wish.name} />
     <select aria-label={t('member_role')} bind:value={wish.role}>
       {#each roles as role (role)}<option value={role}>{t(`member_${role}`)}</option>{/each}
     </select>
@@ -83,8 +91,12 @@
     </Row>
   {/each}
 </ul>
+{#if question}<Confirm {question} close={() => (question = null)} />{/if}
 
 <style>
+  div :global(form .field) {
+    flex-basis: 100%;
+  }
   div :global(form .field) {
     flex-basis: 60%;
     min-width: 0;

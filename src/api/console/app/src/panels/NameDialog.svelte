@@ -1,12 +1,12 @@
-<!-- Asks for the name of a new folder, or for a new name of an entry. -->
+<!-- Asks for the name of a new folder, or for a new name of an entry or a space. -->
 <script lang="ts">
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
   import { t } from '../words/words'
 
-  type Props = { title: string; label: string; name?: string; submit: (name: string) => void; close: () => void }
-  const { title, label, name = '', submit, close }: Props = $props()
+  type Props = { title: string; label: string; name?: string; note?: string; submit: (name: string) => void; close: () => void }
+  const { title, label, name = '', note, submit, close }: Props = $props()
 
   // svelte-ignore state_referenced_locally
   let value = $state(name)
@@ -29,6 +29,7 @@
 <Dialog {title} {close}>
   <form {onsubmit}>
     <Field {label} bind:value bind:input required autocomplete="off" spellcheck="false" />
+    {#if note}<p>{note}</p>{/if}
     <div class="buttons">
       <Button onclick={close}>{t('cancel')}</Button>
       <Button type="submit" weight="main">{t('save')}</Button>

@@ -4,7 +4,7 @@
   import Field from '../ui/Field.svelte'
   import { t } from '../words/words'
 
-  let { isTeam, value = $bindable('') }: { isTeam: boolean; value?: string } = $props()
+  let { isTeam, takesAddress = false, value = $bindable('') }: { isTeam: boolean; takesAddress?: boolean; value?: string } = $props()
   const TYPING_MS = 150
   const id = $props.id()
   let suggested = $state.raw({ users: [] as string[], teams: [] as string[] })
@@ -20,5 +20,5 @@
   })
 </script>
 
-<Field label={t(isTeam ? 'team_name' : 'member_user')} required autocomplete="off" autocapitalize="none" list={id} bind:value />
+<Field label={t(isTeam ? 'team_name' : takesAddress ? 'signin_who' : 'signin_user')} required autocomplete="off" autocapitalize="none" list={id} bind:value />
 <datalist {id}>{#each isTeam ? suggested.teams : suggested.users as name (name)}<option value={name}></option>{/each}</datalist>

@@ -2,7 +2,7 @@
      Content never becomes part of the page: images and media have their own elements, PDFs a frame, text stays text. -->
 <script lang="ts">
   import type { Snippet } from 'svelte'
-  import type { FileText } from '../api/contents'
+  import { detector, type Detect, type FileText } from '../api/contents'
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
   import type { Item } from '../folder/EntryMenu.svelte'
@@ -32,10 +32,11 @@
     officeOf?: (file: FileEntry) => (() => void) | undefined
     /** Asks how the search reads a file. Only the files of drives have this. */
     textOf?: (file: FileEntry) => Promise<FileText | undefined>
+    detect?: Detect
     /** A panel beside the file. In a narrow window it takes the file's place. */
     beside?: Snippet<[FileEntry]>
   }
-  const { entry, among, close, stepped, itemsOf, officeOf, textOf, beside, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  const { entry, among, close, stepped, itemsOf, officeOf, textOf, detect = detector(), beside, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
   let shown = $derived(entry)
@@ -118,9 +119,9 @@
       {:else if kind === 'pdf'}
         <PdfFrame {address} name={shown.name} />
       {:else if kind === 'text' || kind === 'markdown'}
-        <TextView {address} {serverText} form={isTable(shown) ? 'table' : textOf && isHtml(shown) ? 'html' : kind} />
+        <TextView {address} {detect} {serverText} form={isTable(shown) ? 'table' : textOf && isHtml(shown) ? 'html' : kind} />
       {:else if detectedForm}
-        <TextView {address} {serverText} form={detectedForm} />
+        <TextView {address} {detect} {serverText} form={detectedForm} />
       {:else if isDetecting}
         <p>{t('loading')}</p>
       {:else}

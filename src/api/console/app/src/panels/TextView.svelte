@@ -2,7 +2,7 @@
      Mail and HTML can be shown as the server reads them. -->
 <script lang="ts">
   import { untrack } from 'svelte'
-  import type { FileText } from '../api/contents'
+  import type { Detect, FileText } from '../api/contents'
   import { ApiError, errorOf } from '../api/http'
   import Button from '../ui/Button.svelte'
   import { inWords } from '../words/errors'
@@ -13,10 +13,11 @@
   interface Props {
     address: string
     form: 'text' | 'markdown' | 'table' | 'mail' | 'html'
+    detect: Detect
     /** Asks how the search reads the file. */
     serverText?: () => Promise<FileText | undefined>
   }
-  const { address, form, serverText }: Props = $props()
+  const { address, form, detect, serverText }: Props = $props()
   const SHOWN_BYTES = 512 * 1024
   let chosen = $state<Encoding>()
   let isPlain = $state(untrack(() => form === 'html'))
@@ -29,7 +30,7 @@
     // Links with a download limit ignore the range.
     const isCut = Number(/\/(\d+)$/.exec(response.headers.get('Content-Range') ?? '')?.[1] ?? sent.length) > SHOWN_BYTES
     const content = sent.slice(0, SHOWN_BYTES)
-    return { content, isCut, found: await decoded(content, isCut, serverText) }
+    return { content, isCut, found: await decoded(content, detect, isCut) }
   }
 </script>
 

@@ -4,6 +4,7 @@
   import { sendsMail } from '../api/session'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { addressInput } from '../ui/address'
   import Button from '../ui/Button.svelte'
   import Field from '../ui/Field.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
@@ -28,7 +29,7 @@
 
 {#if isShown}
   <ShortForm submit={save}>
-    <Field label={t('mail_address_or_none')} type="email" autocomplete="off" bind:value={address} />
+    <Field label={t('mail_address_or_none')} {...addressInput} autocomplete="off" bind:value={address} />
     <Button type="submit">{t('mail_set_address')}</Button>
   </ShortForm>
 {/if}

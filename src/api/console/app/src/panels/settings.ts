@@ -146,13 +146,16 @@ export const copies: Form<{ bucket: string; region: string; existing: boolean }>
 const EVENTS = { created: 's3:ObjectCreated:*', removed: 's3:ObjectRemoved:*', expired: 's3:LifecycleExpiration:*' }
 export const eventKinds = ['created', 'removed', 'expired'] as const
 
-/** `target` is the name that an administrator gave to a webhook. */
+/** An ARN is taken as it is. */
+const arnOf = (target: string) => (target.startsWith('arn:') ? target : `arn:minio:sqs::${target}${target.includes(':') ? '' : ':webhook'}`)
+
+/** `target` is the name that an administrator gave to a webhook, or `NAME:KIND` for a broker. */
 export const events: Form<{ id: string; target: string; prefix: string; suffix: string } & Record<keyof typeof EVENTS, boolean>> = {
   setting: 'notification',
   blank: { id: 'events', target: '', prefix: '', suffix: '', created: true, removed: false, expired: false },
   read: (document) => {
     const affix = (name: string) => textsOf(document, 'Value')[textsOf(document, 'Name').indexOf(name)] ?? ''
-    const target = textOf(document, 'Queue').split(':')[4] ?? ''
+    const target = textOf(document, 'Queue').split(':').slice(4).join(':').replace(/:webhook$/, '')
     const has = (event: string) => textsOf(document, 'Event').includes(event)
     const kinds = { created: has(EVENTS.created), removed: has(EVENTS.removed), expired: has(EVENTS.expired) }
     return { id: textOf(document, 'Id'), target, prefix: affix('prefix'), suffix: affix('suffix'), ...kinds }
@@ -161,7 +164,7 @@ export const events: Form<{ id: string; target: string; prefix: string; suffix: 
     const affixes = Object.entries({ prefix, suffix }).filter(([, value]) => value)
     const filter = element('Filter', element('S3Key', ...affixes.map(([name, value]) => element('FilterRule', text('Name', name), text('Value', value)))))
     const chosen = eventKinds.filter((kind) => kinds[kind]).map((kind) => text('Event', EVENTS[kind]))
-    const rule = [text('Id', id), text('Queue', `arn:minio:sqs::${target.trim()}:webhook`), ...chosen, affixes.length > 0 ? filter : '']
+    const rule = [text('Id', id), text('Queue', arnOf(target.trim())), ...chosen, affixes.length > 0 ? filter : '']
     // S3 cannot delete this setting, only empty it.
     return element('NotificationConfiguration', target.trim() && chosen.length > 0 ? element('QueueConfiguration', ...rule) : '')
   },

@@ -4,6 +4,7 @@
   import { asked } from '../app/asked.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { addressInput } from '../ui/address'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Field from '../ui/Field.svelte'
@@ -36,7 +37,7 @@
       {#each refusals as refusal, at (at)}<Row name={diagnosis(refusal)} note={t('mail_refused_at', { date: dateTime(refusal.time_ms) })} />{/each}
     </ul>
     <ShortForm submit={sendTest}>
-      <Field label={t('mail_test_to')} type="email" required bind:value={address} />
+      <Field label={t('mail_test_to')} {...addressInput} required bind:value={address} />
       <Button type="submit" disabled={busy}>{t('mail_test')}</Button>
     </ShortForm>
   </Card>

@@ -10,7 +10,7 @@
   import Row from '../ui/Row.svelte'
   import Waiting from '../ui/Waiting.svelte'
   import { inWords } from '../words/errors'
-  import { asSet, t } from '../words/words'
+  import { bytes, t } from '../words/words'
   import RemoteDialog from './RemoteDialog.svelte'
   import Tiers from './Tiers.svelte'
 
@@ -40,7 +40,7 @@
 
   function noteOf({ name, url, bytes_per_second: limit }: api.Remote): string {
     const uses = usesOf(name)
-    return [url, ...(limit ? [t('remote_limited', { size: asSet(limit) })] : []), ...(uses.length > 0 ? uses : [t('remote_unused')])].join(' · ')
+    return [url, ...(limit ? [t('remote_limited', { size: bytes(limit) })] : []), ...(uses.length > 0 ? uses : [t('remote_unused')])].join(' · ')
   }
 
   async function check(name: string) {

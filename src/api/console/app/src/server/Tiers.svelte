@@ -15,6 +15,7 @@
 
   const { tiers, remotes, changed }: { tiers: api.Tier[]; remotes: api.Remote[]; changed: () => Promise<unknown> } = $props()
   const LOOK_MS = 3000
+  const BUCKETS_SHOWN = 5
   let typed = $state('')
   let chosen = $state('')
   let question = $state.raw<Question | null>(null)
@@ -22,11 +23,21 @@
   const isDraining = $derived(tiers.some(({ draining }) => draining))
   $effect(() => (isDraining ? repeat(LOOK_MS, changed) : undefined))
 
-  function noteOf({ remote, disks, code, blobs, bytes: size }: api.Tier): string {
+  function noteOf({ remote, disks, code, objects, object_bytes: size, waiting }: api.Tier): string {
     const kind = disks === 'ssd' || disks === 'hdd' ? disks : 'any'
     const place = remote ? t('tier_on_remote', { name: remote }) : t(`tier_on_${kind}`)
-    const holds = size === null ? '' : blobs === null ? bytes(size) : t('tier_holds', { count: blobs, size: bytes(size) })
-    return [place, code, holds].filter(Boolean).join(' · ')
+    const holds = typeof objects === 'number' ? t('tier_holds', { count: objects, size: bytes(size ?? 0) }) : ''
+    return [place, code, holds, waiting && t('tier_waiting', { count: waiting })].filter(Boolean).join(' · ')
+  }
+
+  function bucketsOf({ buckets, bucket_count }: api.Tier): string {
+    const largest = buckets.slice(0, BUCKETS_SHOWN).map(({ bucket, bytes: size }) => `${bucket} (${bytes(size)})`)
+    return t(bucket_count > largest.length ? 'tier_buckets_more' : 'tier_buckets', { names: largest.join(', '), count: bucket_count - largest.length })
+  }
+
+  function claim(name: string) {
+    const run = () => api.claimTier(name).then(changed)
+    question = { title: t('tier_claim_of', { name }), text: t('tier_claim_text'), action: t('tier_claim'), danger: true, run }
   }
 
   const add = () =>
@@ -55,7 +66,11 @@
     {#each tiers as tier (tier.class)}
       {@const name = tier.class}
       <Row {name} marks={tier.draining ? [t('tier_draining')] : []} note={noteOf(tier)}>
-        {#snippet about()}{#if tier.problem}<Notice tone={tier.reachable ? 'warn' : 'bad'}>{tier.problem}</Notice>{/if}{/snippet}
+        {#snippet about()}
+          {#if tier.problem}<Notice tone={tier.reachable ? 'warn' : 'bad'}>{tier.problem}</Notice>{/if}
+          {#if tier.bucket_count > 0}<p><small>{bucketsOf(tier)}</small></p>{/if}
+        {/snippet}
+        {#if tier.needs_claim}<Button aria-label={t('tier_claim_of', { name })} onclick={() => claim(name)}>{t('tier_claim')}</Button>{/if}
         {#if tier.draining}
           <Button aria-label={t('tier_resume_of', { name })} onclick={() => resume(tier)}>{t('tier_resume')}</Button>
           <Button weight="quiet" danger aria-label={t('tier_remove_of', { name })} onclick={() => remove(name)}>{t('node_removed')}</Button>

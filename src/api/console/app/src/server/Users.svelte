@@ -16,7 +16,7 @@
   import Field from '../ui/Field.svelte'
   import Row from '../ui/Row.svelte'
   import Waiting from '../ui/Waiting.svelte'
-  import { asSet, bytes, change, t } from '../words/words'
+  import { bytes, change, t, usedOf } from '../words/words'
 
   /** Limit of each list. Other items can be found by name. */
   const SHOWN_MAX = 100
@@ -62,7 +62,7 @@
   const bucketsOf = (user: admin.User) => buckets.filter(({ owner }) => owner === user.name)
 
   function used({ bytes: size, quota_bytes: limit, growth_bytes: growth }: Sized): string {
-    const now = limit === null ? t('quota_used', { used: bytes(size) }) : t('quota_of', { used: bytes(size), limit: asSet(limit) })
+    const now = usedOf(size, limit)
     return growth ? `${now} · ${t('usage_month', { change: change(growth) })}` : now
   }
 

@@ -20,6 +20,9 @@
     border: 1px solid var(--line);
     border-radius: var(--radius-large);
   }
+  section > :global(ul:first-child > li:first-child) {
+    border-top: 0;
+  }
   h2 {
     font-size: var(--text-large);
   }

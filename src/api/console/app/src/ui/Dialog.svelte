@@ -4,9 +4,9 @@
   import IconButton from './IconButton.svelte'
   import { harmless, t } from '../words/words'
 
-  /** One that is `full` fills the window, and its children place themselves in its grid. */
-  type Props = { title: string; close: () => void; key?: (event: KeyboardEvent) => void; side?: boolean; wide?: boolean; full?: boolean; children: Snippet }
-  const { title, close, key, side = false, wide = false, full = false, children }: Props = $props()
+  /** One that is `full` fills the window, and its children place themselves in its grid. One in the `corner` is a menu. */
+  type Props = { title: string; close: () => void; key?: (event: KeyboardEvent) => void; side?: boolean; wide?: boolean; full?: boolean; corner?: boolean; children: Snippet }
+  const { title, close, key, side = false, wide = false, full = false, corner = false, children }: Props = $props()
   const id = $props.id()
 
   const opened = (dialog: HTMLDialogElement) => {
@@ -17,7 +17,7 @@
 
 <dialog
   {@attach opened}
-  class={{ side, wide, full }}
+  class={{ side, wide, full, corner }}
   aria-labelledby={id}
   onclick={(event) => event.target === event.currentTarget && close()}
   oncancel={(event) => {
@@ -108,6 +108,16 @@
     overflow: hidden;
     text-overflow: ellipsis;
     white-space: nowrap;
+  }
+  @media (width > 40rem) {
+    .corner {
+      width: 22rem;
+      max-height: calc(100dvh - 4.5rem);
+      margin: 3.5rem var(--gap-4) auto auto;
+    }
+    .corner::backdrop {
+      background: none;
+    }
   }
   @media (max-width: 40rem) {
     dialog:not(.side, .full) {

@@ -1,8 +1,12 @@
 <!-- A page with a title and its actions. -->
 <script lang="ts">
   import type { Snippet } from 'svelte'
+  import { t } from '../words/words'
+
   const { title, actions, children }: { title: string; actions?: Snippet; children: Snippet } = $props()
 </script>
+
+<svelte:head><title>{title} · {t('product')}</title></svelte:head>
 
 <div class="page">
   <header>

@@ -2,14 +2,17 @@
 <script lang="ts">
   import type { Snippet } from 'svelte'
   import { router } from '../app/route.svelte'
+  import Icon from './Icon.svelte'
+  import type { IconName } from './icons'
   import { harmless } from '../words/words'
 
   /** With an `address`, the name is a link. */
-  type Props = { name: string; address?: string; marks?: string[]; about?: Snippet; note: string; children?: Snippet }
-  const { name, address, marks = [], about, note, children }: Props = $props()
+  type Props = { name: string; icon?: IconName; address?: string; marks?: string[]; about?: Snippet; note: string; children?: Snippet }
+  const { name, icon, address, marks = [], about, note, children }: Props = $props()
 </script>
 
 <li>
+  {#if icon}<span class="icon"><Icon name={icon} size={24} /></span>{/if}
   <div class="words">
     <p>{#if address}<a href={address} onclick={router.follow}>{harmless(name)}</a>{:else}{harmless(name)}{/if}{#each marks as mark (mark)}{' '}<em>{mark}</em>{/each}</p>
     {@render about?.()}
@@ -27,6 +30,10 @@
     gap: var(--gap-1) var(--gap-3);
     padding: var(--gap-2) 0;
     border-top: 1px solid var(--line);
+  }
+  .icon {
+    display: flex;
+    color: var(--ink-soft);
   }
   .actions {
     position: relative;

@@ -7,6 +7,5 @@ export function inWords(error: unknown): string {
   if (error.status === 0) return t('error_offline')
   if (error.code === 'full') return t('error_full')
   if (error.passing && error.code !== 'too_many_attempts') return t('error_busy')
-  if (error.code === 'elsewhere') return t('error_elsewhere')
   return error.message ? refusal(error.code, { ...error.details, message: error.message }) : t('error_unknown', { code: error.code })
 }

@@ -1,4 +1,4 @@
-// All texts in Korean, translated by a language model. It has no singular, so the keys that end in `_one` are left out.
+// All texts in Korean, translated by a language model. It has no singular, so most keys that end in `_one` are left out.
 import { manage } from './ko-manage'
 import type { Table } from './words'
 
@@ -27,6 +27,7 @@ export const ko: Table = {
   purge_sure: '영구 삭제할까요? 되돌릴 수 없습니다.',
 
   signin_user: '사용자 이름',
+  signin_who: '사용자 이름 또는 메일 주소',
   signin_password: '비밀번호',
   signin_submit: '로그인',
   signin_provider: '{name} 계정으로 로그인',
@@ -45,6 +46,7 @@ export const ko: Table = {
   nav_starred: '즐겨찾기',
   nav_photos: '사진',
   nav_with_me: '공유받은 항목',
+  nav_mentions: '멘션',
   nav_shared: '공유 링크',
   nav_devices: '기기',
   nav_connect: '연결',
@@ -53,6 +55,10 @@ export const ko: Table = {
   nav_overview: '개요',
   skip: '본문으로 건너뛰기',
   account: '계정',
+  account_settings: '계정 설정',
+  account_factors: '2단계 인증',
+  account_mail: '메일',
+  language: '언어',
 
   theme: '테마',
   theme_system: '시스템 설정',
@@ -62,6 +68,7 @@ export const ko: Table = {
   quota_of: '{limit} 중 {used} 사용',
   quota_used: '{used} 사용',
   quota_parts: '파일 {live} · 버전 {versions} · 휴지통 {trash}',
+  quota_own: '내 저장 공간',
 
   usage: '사용량',
   usage_new: '현재 {size}입니다. 그래프는 내일부터 표시됩니다.',
@@ -96,6 +103,7 @@ export const ko: Table = {
   search_everywhere: '모든 위치',
 
   recent_none: '업로드하거나 수정한 파일이 여기에 표시됩니다.',
+  found_incomplete: '지금 읽을 수 없는 팀 공간이나 공유 폴더가 있어 일부 파일이 빠졌을 수 있습니다.',
   starred_none: '파일이나 폴더에 별표를 달면 여기에서 찾을 수 있습니다.',
   star_add: '별표 달기',
   star_remove: '별표 없애기',
@@ -130,6 +138,8 @@ export const ko: Table = {
   select: '{name} 선택',
   select_all: '모두 선택',
   mark_link: '공개 링크',
+  mark_comments: '댓글 {count}개',
+  row_menu: '메뉴 표시',
   mark_members: '구성원 {count}명',
   view_tiles: '바둑판으로 보기',
   view_list: '목록으로 보기',
@@ -160,9 +170,19 @@ export const ko: Table = {
   rename_title: '“{name}” 이름 바꾸기',
   rename_name: '새 이름',
   move_title: '항목 {count}개를 이동할 위치',
+  move_title_one: '“{name}” 항목을 이동할 위치',
   copy_title: '항목 {count}개를 복사할 위치',
+  copy_title_one: '“{name}” 항목을 복사할 위치',
   move_here: '여기로 이동',
   copy_here: '여기에 복사',
+  move_sure: '항목 {count}개를 “{place}” 위치로 이동할까요?',
+  move_sure_one: '“{name}” 항목을 “{place}” 위치로 이동할까요?',
+  move_do: '이동',
+  move_from_shared: '“{name}” 구성원은 더 이상 접근할 수 없습니다.',
+  move_to_shared: '“{name}” 구성원이 접근할 수 있게 됩니다.',
+  move_across: '버전과 댓글은 함께 이동합니다. 기존 링크와 공유는 해제됩니다.',
+  moving_to: '“{name}” 항목을 “{place}” 위치로 이동하는 중…',
+  copying_to: '“{name}” 항목을 “{place}” 위치에 복사하는 중…',
   folder_up: '상위 폴더로 이동',
   no_folders: '여기에는 폴더가 없습니다.',
   moved: '항목 {count}개를 이동했습니다.',
@@ -241,6 +261,10 @@ export const ko: Table = {
 
   trash_empty: '휴지통이 비어 있습니다.',
   trash_restore: '복원',
+  trash_restore_to: '다른 위치에 복원…',
+  trash_restore_title: '항목 {count}개를 복원할 위치',
+  trash_restore_title_one: '“{name}” 항목을 복원할 위치',
+  trash_restore_here: '여기에 복원',
   trash_restored: '{path}에 복원했습니다.',
   trash_purge_all: '휴지통 비우기',
   trash_deleted: '삭제한 날짜',
@@ -277,7 +301,6 @@ export const ko: Table = {
   share_count: '다운로드 {count}회',
   share_count_of: '다운로드 {max}회 중 {count}회',
 
-  member_user: '사용자 이름',
   member_role: '권한',
   member_role_of: '{name}의 권한',
   member_viewer: '보기 가능',
@@ -293,6 +316,11 @@ export const ko: Table = {
   with_me_leave: '나가기',
   with_me_leave_folder: '{name}에서 나가기',
   with_me_folder: '폴더',
+  with_me_space: '팀 공간',
+  with_me_member_since: '{date}부터 구성원',
+  with_me_leave_sure: '“{name}”에서 나갈까요?',
+  with_me_leave_text: '접근 권한이 없어집니다. 소유자만 다시 공유할 수 있습니다.',
+  with_me_leave_space: '접근 권한이 없어지고 내가 올린 파일은 팀에 남습니다. 공간 관리자나 서버 관리자만 다시 추가할 수 있습니다.',
   with_me_new: '새 항목',
   with_me_news: '새 항목 {count}개',
   with_me_told: '새로 공유받은 항목이 {count}개 있습니다.',
@@ -435,7 +463,7 @@ export const ko: Table = {
   password_change: '비밀번호 변경',
   password_changed: '비밀번호를 변경했습니다.',
 
-  connect_text: '아래의 모든 도구로 내 파일에 접근할 수 있습니다. 액세스 키 또는 기기 페이지에서 만드는 앱 비밀번호가 필요합니다.',
+  connect_text: '아래의 모든 도구로 내 파일에 접근할 수 있습니다. 액세스 키 또는 계정 메뉴의 기기에서 만드는 앱 비밀번호가 필요합니다.',
   connect_trust: '브라우저가 이 서버의 인증서를 경고했다면 다른 프로그램에도 인증 기관 파일이 필요합니다. 관리자에게 파일을 받아 curl --cacert, rclone --ca-cert, AWS_CA_BUNDLE 또는 Python의 REQUESTS_CA_BUNDLE에 지정하세요.',
   connect_curl: 'curl로 업로드',
   connect_rclone: 'rclone으로 복사와 동기화',
@@ -566,7 +594,6 @@ export const ko: Table = {
   error_offline: '서버가 응답하지 않습니다. 잠시 후 다시 시도하세요.',
   error_busy: '지금은 서버가 요청을 처리할 수 없습니다. 잠시 후 다시 시도하세요.',
   error_full: '서버의 디스크가 가득 찼습니다. 관리자가 공간을 늘릴 수 있습니다.',
-  error_elsewhere: '내 파일과 공유 폴더 사이에서는 이동하거나 복사할 수 없습니다. 다운로드한 뒤 그곳에 업로드하세요.',
   error_unknown: '요청에 실패했습니다({code}).',
 
   span_ms: '{count}ms',

@@ -21,14 +21,31 @@ interface HasProblem {
   problem_detail?: ServerMessage | null
 }
 
-const language = navigator.language || 'en'
+/** Each in its own language. */
+export const languages = [
+  ['en', 'English'],
+  ['ko', '한국어'],
+] as const
+
+const LANGUAGE_KEY = 'onggi.language'
+/** The language that the user has chosen on this device. It is empty if the page follows the browser. */
+export const chosenLanguage: string = languages.find(([code]) => code === localStorage.getItem(LANGUAGE_KEY))?.[0] ?? ''
+const codeOf = (tag: string) => tag.split('-')[0]
+/** The locale of numbers and dates. The browser's region stays if it belongs to the chosen language. */
+const language = chosenLanguage ? (navigator.languages.find((tag) => codeOf(tag) === chosenLanguage) ?? chosenLanguage) : navigator.language || 'en'
 const english: Partial<Table> = { ...en }
 let table = english
 let ofServer = { refusal: (_code: string, { message }: ServerMessage) => message, diagnosis: ({ message }: ServerMessage) => message }
 
-/** Takes the first of the browser's languages that has a table. English also stays if that cannot be loaded. */
-export async function chooseLanguage(): Promise<void> {
-  const chosen = navigator.languages.map((tag) => tag.split('-')[0]).find((code) => code === 'en' || code === 'ko')
+/** Reloads the page, because texts and formats are chosen once. */
+export function switchLanguage(code: string): void {
+  localStorage.setItem(LANGUAGE_KEY, code)
+  location.reload()
+}
+
+/** Takes the chosen language, or the browser's first that has a table. English also stays if that cannot be loaded. */
+export async function loadLanguage(): Promise<void> {
+  const chosen = chosenLanguage || navigator.languages.map(codeOf).find((code) => languages.some(([known]) => known === code))
   const loaded = chosen === 'ko' ? await import('./ko').catch(() => undefined) : undefined
   if (!loaded) return
   table = loaded.ko
@@ -72,8 +89,10 @@ export const quoted = (word: string): string => (/^[\w:/.-]*$/.test(word) ? word
 
 const byteUnits = ['B', 'kB', 'MB', 'GB', 'TB', 'PB']
 
+/** Every size that the page shows is in decimal units, limits too, so that any two can be compared. */
 export function bytes(count: number): string {
-  const unit = count < 1000 ? 0 : Math.min(Math.floor(Math.log10(count) / 3), byteUnits.length - 1)
+  // From 999.5 on, the rounded value belongs to the next unit.
+  const unit = count < 1000 ? 0 : Math.min(Math.floor(Math.log10(count / 0.9995) / 3), byteUnits.length - 1)
   const value = count / 1000 ** unit
   return `${value.toLocaleString(language, { maximumFractionDigits: value < 10 && unit > 0 ? 1 : 0 })} ${byteUnits[unit]}`
 }
@@ -87,11 +106,9 @@ export function exactly(size: number): { count: number; unit: string } {
   return exact.sort((one, other) => String(one.count).length - String(other.count).length)[0] ?? { count: size, unit: 'B' }
 }
 
-/** Returns a limit as somebody has set it: 15 GiB, not 16 GB. */
-export function asSet(size: number): string {
-  const { count, unit } = exactly(size)
-  return count < 10_000 ? `${number(count)} ${unit}` : bytes(size)
-}
+/** Returns how much of a quota is used. */
+export const usedOf = (used: number, limit?: number | null): string =>
+  typeof limit === 'number' ? t('quota_of', { used: bytes(used), limit: bytes(limit) }) : t('quota_used', { used: bytes(used) })
 
 export const number = (count: number): string => count.toLocaleString(language)
 

@@ -1,4 +1,4 @@
-<!-- The user's own mail address, language and kinds of mail. It shows nothing on a server that sends no mail. -->
+<!-- The user's own mail address, language and kinds of mail. -->
 <script lang="ts">
   import { offerOf, type Offer } from '../api/factors'
   import * as api from '../api/mail'
@@ -7,6 +7,7 @@
   import { toasts } from '../app/toasts.svelte'
   import SecondStep from '../factors/SecondStep.svelte'
   import { attempt } from '../folder/actions'
+  import { addressInput } from '../ui/address'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Choice from '../ui/Choice.svelte'
@@ -14,7 +15,7 @@
   import Field from '../ui/Field.svelte'
   import Notice from '../ui/Notice.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
-  import { t } from '../words/words'
+  import { languages, t } from '../words/words'
 
   const kinds: api.MailKind[] = ['shares', 'uploads', 'mentions', 'alarms']
   const isAdmin = $derived(session.state.is === 'in' && session.state.admin)
@@ -62,7 +63,7 @@
     {#if settings.pending_address}<Notice tone="warn">{t('mail_pending', { address: settings.pending_address })}</Notice>{/if}
     {#if !settings.managed}
       <ShortForm submit={changeAddress}>
-        <Field label={t('mail_address_or_none')} type="email" autocomplete="email" bind:value={address} />
+        <Field label={t('mail_address_or_none')} {...addressInput} autocomplete="email" bind:value={address} />
         {#if settings.needs_password}<Field label={t('mail_your_password')} type="password" autocomplete="current-password" required bind:value={password} />{/if}
         <Button type="submit">{t('mail_set_address')}</Button>
       </ShortForm>
@@ -73,9 +74,14 @@
       {/each}
     </div>
     <ShortForm submit={choose}>
-      <Choice label={t('mail_language')} options={api.languages} bind:value={language} />
+      <Choice label={t('mail_language')} options={languages} bind:value={language} />
       <Button type="submit">{t('mail_save_choices')}</Button>
     </ShortForm>
+  </Card>
+{:else if settings}
+  <Card title={t('mail_title')}>
+    <p>{t('mail_not_sent')}</p>
+    {#if settings.address}<p>{t('mail_known_as', { address: settings.address })}</p>{/if}
   </Card>
 {/if}
 {#if offer}<Dialog title={t('mail_set_address')} close={() => (offer = null)}><SecondStep first={offer} send={changeWith} /></Dialog>{/if}
