@@ -356,7 +356,7 @@
   }
   .row {
     display: grid;
-    grid-template-columns: minmax(0, 1fr) var(--time-width) 6rem;
+    grid-template-columns: minmax(0, 1fr) min(var(--time-width), 35%) 6rem;
     align-items: center;
     gap: var(--gap-3);
     padding: 0 var(--gap-4);

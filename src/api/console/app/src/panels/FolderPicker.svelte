@@ -82,7 +82,7 @@
   <div class="where">
     <IconButton icon="left" label={t('folder_up')} disabled={at === homeOf(at)} onclick={() => enter(parentOf(at))} />
     <strong>{harmless(shared.location(at))}</strong>
-    <IconButton icon="plus" label={t('new_folder')} onclick={() => (isNaming = true)} />
+    <Button weight="quiet" onclick={() => (isNaming = true)}><Icon name="plus" size={18} />{t('new_folder')}</Button>
   </div>
   <ul tabindex="-1" bind:this={list}>
     {#await folders}

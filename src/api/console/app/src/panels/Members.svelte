@@ -96,9 +96,6 @@
 <style>
   div :global(form .field) {
     flex-basis: 100%;
-  }
-  div :global(form .field) {
-    flex-basis: 60%;
     min-width: 0;
   }
   ul :global(li .words) {
