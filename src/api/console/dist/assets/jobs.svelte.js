@@ -1,1 +1,1 @@
-import{it as e}from"./disclose-version.js";var t=e({copying:[],given:0});export{t};
+import{st as e}from"./disclose-version.js";var t=e({copying:[],crossing:[],given:0});export{t};

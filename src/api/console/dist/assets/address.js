@@ -1,0 +1,1 @@
+var e={inputmode:`email`,autocapitalize:`none`,spellcheck:!1};export{e as t};
