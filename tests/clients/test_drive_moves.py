@@ -111,6 +111,11 @@ def test_a_move_takes_history_and_comments_along_and_ends_links_and_members(serv
     assert (ana.own.tree(), sorted(ana.own.trash())) == ({}, ["/a.txt", "/plans"])
     assert (browser(ana.user).get(f"{link}/download").status_code, shared.post("/files/list").status_code) == (404, 404)
 
+    def hits():
+        return [hit["entry"]["path"] for hit in ana.space.call("search_contents", query="plans")["hits"]]
+
+    wait_until("the search has followed", lambda: hits() == ["/new (1)/sub/b.txt"])
+
     # An editor moves it on into a folder of another drive, and a later revision comes after those that arrived.
     ben.own.call("create_folder", path="/private/inbox")
     inbox = ben.own.share("/private/inbox", ana, "editor")

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 import pytest
 
 from payload import MIB, payload
-from test_drive_webdav import Dav, browser
+from test_drive_webdav import Dav, also_in_a_space, browser, dav_for_test
 from test_named_keys import start
 
 CLIENTS = ["nextcloudcmd", "owncloudcmd"]
@@ -22,7 +22,7 @@ CHUNKS = 40
 
 @pytest.fixture
 def dav(drive_server, request):
-    return Dav(drive_server, request.node.name.removeprefix("test_").replace("_", "-")[:30].strip("-"))
+    return dav_for_test(drive_server, request)
 
 
 class SyncClient:
@@ -227,6 +227,7 @@ def test_a_deleted_folder_is_opened(dav):
     assert (dav.status("DELETE", first), len(listed(dav, sub))) == (501, len(names))
 
 
+@also_in_a_space("manager")
 def test_versions(dav):
     for data in (b"1", b"22", b"333"):
         dav.drive.put("/a.txt", data)

@@ -70,15 +70,19 @@ class Dav:
         self.session.post(f"{self.server.web}/members/{'set' if role else 'remove'}", json=member).raise_for_status()
 
 
-@pytest.fixture
-def dav(drive_server, request):
-    """With a role as its parameter, the user works in a space."""
+def dav_for_test(drive_server, request):
+    """With a role as the fixture's parameter, the user works in a space."""
     role = getattr(request, "param", None)
     name = request.node.originalname.removeprefix("test_").replace("_", "-")
     dav = Dav(drive_server, (f"in-{name}" if role else name)[:30].strip("-"))
     if role:
         dav.enter_space(role)
     return dav
+
+
+@pytest.fixture
+def dav(drive_server, request):
+    return dav_for_test(drive_server, request)
 
 
 def also_in_a_space(role="editor"):
