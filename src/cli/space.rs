@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 
 use onggi_admin::message::space::{
-    CreateSpace, SetSpaceMember, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace,
+    CreateSpace, RenameSpace, SetSpaceMember, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace,
 };
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::language::{self, pick};
@@ -25,6 +25,8 @@ pub enum SpaceCommand {
     },
     /// List the spaces, or the members of one space
     List { name: Option<String> },
+    /// Change the title that people see; the bucket and the WebDAV folder keep their names
+    Rename { name: String, title: String },
     /// Set or remove the quota of a space
     Quota {
         name: String,
@@ -84,6 +86,10 @@ pub async fn run(client: &AdminClient, command: SpaceCommand, json: bool) -> Res
             let all: SpaceMembers = client.get(&format!("{}/members", path(&name))).await?;
             if json { output::print_json(&all) } else { print_members(&all.members) }
         }
+        SpaceCommand::Rename { name, title } => {
+            let space: Space = client.put(&format!("{}/title", path(&name)), &RenameSpace { title }).await?;
+            if json { output::print_json(&space) } else { print_spaces(&[space]) }
+        }
         SpaceCommand::Quota { name, quota } => {
             let quota_bytes = match quota {
                 Quota::None => None,
@@ -125,11 +131,14 @@ fn print_spaces(spaces: &[Space]) -> Result<()> {
             output::bytes(space.used_bytes),
             output::quota(space.quota_bytes),
             output::time(space.created_ms),
+            space.title.clone(),
         ]
     };
     let rows: Vec<_> = spaces.iter().map(row).collect();
-    let headings =
-        pick(["NAME", "ENABLED", "USED", "QUOTA", "CREATED"], ["이름", "사용 중", "사용량", "할당량", "만든 날짜"]);
+    let headings = pick(
+        ["NAME", "ENABLED", "USED", "QUOTA", "CREATED", "TITLE"],
+        ["이름", "사용 중", "사용량", "할당량", "만든 날짜", "표시 이름"],
+    );
     print!("{}", output::table(&headings, &rows));
     Ok(())
 }

@@ -7,6 +7,7 @@
 //! second.
 
 mod access;
+pub mod address;
 pub(crate) mod by_mail;
 pub mod earlier_rights;
 mod exchange;
@@ -82,6 +83,8 @@ pub struct AccountService {
     failures: Arc<FailureLimiter>,
     seals: Arc<Seals>,
     caller_cache: Arc<ShortCache<TokenHash, Caller>>,
+    /// The addresses of users who send theirs with an app password.
+    address_cache: Arc<ShortCache<UserId, Option<String>>>,
     touch_permits: Arc<Semaphore>,
 }
 
@@ -115,6 +118,7 @@ impl AccountService {
             ldap: None,
             failures: Arc::new(FailureLimiter::new(Instant::now())),
             caller_cache: Arc::default(),
+            address_cache: Arc::default(),
             touch_permits: Arc::new(Semaphore::new(TOUCHES_MAX)),
         }
     }
@@ -139,6 +143,18 @@ impl AccountService {
             let Some(user) = user_name::find(view, &name)?.or(root) else { return Ok(None) };
             let password = account::query::password(view, user.id)?;
             Ok(Some(Account { user, password }))
+        });
+        Ok(account.await?)
+    }
+
+    async fn account_by_address(&self, typed: &str) -> Result<Option<Account>> {
+        if !typed.contains('@') {
+            return Ok(None);
+        }
+        let typed = typed.to_owned();
+        let account = self.metadata.read_system(move |view| match address::only_holder(view, &typed)? {
+            Some(user) => Account::read(view, user.id),
+            None => Ok(None),
         });
         Ok(account.await?)
     }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::mail::query::{self, Recipient};
-use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage, MailNote};
+use onggi_cluster::metadata::mail::{AnnounceFullSpace, Fullness, MailChange, MailKind, MailLanguage, MailNote};
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::secret_box::SecretBox;
@@ -21,6 +21,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_config::mail::MailConfig;
 use onggi_mail::compose::{Note, sanitize_line};
 use onggi_mail::smtp::Smtp;
+use onggi_types::format::Level;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::sync::Semaphore;
@@ -36,6 +37,9 @@ pub use sender::{MailGauges, MailStatus};
 
 /// The name under which notes are sealed.
 const NOTE: &str = "note";
+
+/// Older releases cannot read the note of an offer, and any machine may have to send it.
+const OFFERS_LEVEL: Level = Level(4);
 
 const FILE_CHARS_MAX: usize = 255;
 const TEXT_CHARS_MAX: usize = 500;
@@ -67,6 +71,8 @@ pub enum Notice {
     Space { by: String, space: String },
     Upload { folder: String, file: String, link: String },
     Mention { by: String, file: String, text: String, link: String },
+    Offer { by: String, folder: String },
+    FullSpace { space: String, percent: u64, link: String },
 }
 
 /// A person's own mail settings.
@@ -106,7 +112,7 @@ impl MailService {
     /// Stores the notice for later sending. Does nothing without a server, without an address, or if the person has
     /// turned the kind off.
     pub async fn notify(&self, to: UserId, notice: Notice) -> Result<()> {
-        if !self.has_server() {
+        if !self.has_server() || (matches!(notice, Notice::Offer { .. }) && self.metadata.level() < OFFERS_LEVEL) {
             return Ok(());
         }
         let (kind, by, note) = notice.into_note();
@@ -115,6 +121,20 @@ impl MailService {
         }
         let note = MailNote { by: sanitize_line(&by, USER_NAME_CHARACTERS), sealed: self.seal(&note)? };
         commit(&self.metadata, MailChange::QueueNote { to, kind, note }).await
+    }
+
+    /// Stores the notice for all these users, unless another request has just done so.
+    pub(crate) async fn notify_of_full_space(
+        &self,
+        space: UserId,
+        fullness: Fullness,
+        to: Vec<UserId>,
+        notice: Notice,
+    ) -> Result<()> {
+        let (_, by, note) = notice.into_note();
+        let note = MailNote { by, sealed: self.seal(&note)? };
+        let change = SystemChange::AnnounceFullSpace(AnnounceFullSpace { space, fullness, to, note });
+        self.metadata.commit_system(change).await.map(drop)
     }
 
     pub async fn address_of(&self, user: UserId) -> Result<Option<String>> {
@@ -236,6 +256,14 @@ impl Notice {
                 let link = sanitize_link(&link);
                 let note = Note::Mention { by: name(&by), file: name(&file), text, link };
                 (MailKind::Mentions, by, note)
+            }
+            Self::Offer { by, folder } => {
+                let note = Note::Offer { by: name(&by), folder: name(&folder) };
+                (MailKind::Shares, by, note)
+            }
+            Self::FullSpace { space, percent, link } => {
+                let note = Note::FullSpace { space: name(&space), percent, link: sanitize_link(&link) };
+                (MailKind::Uploads, String::new(), note)
             }
         }
     }

@@ -6,6 +6,7 @@
 
 mod bucket_reads;
 pub(crate) mod early_checks;
+mod full_owners;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -38,6 +39,7 @@ use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
 use crate::dialect::DialectState;
 use crate::error::{Error, Result};
+use crate::metadata_access::full_owners::FullOwners;
 use crate::name::BucketName;
 use crate::short_cache::ShortCache;
 use onggi_admission::ticket;
@@ -56,6 +58,7 @@ pub(super) struct MetadataAccess {
     /// A cache of each user's teams. It is kept here so that all `TeamService` values of a node share it.
     pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
     pub dialect_state: Arc<DialectState>,
+    pub full_owners: Arc<FullOwners>,
 }
 
 /// A consistent snapshot of a bucket that the principal may use, or of one of its key ranges, with the result of a query.
@@ -72,7 +75,13 @@ pub(super) struct Lookup<T> {
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
-        Self { client, owner_key_cache: Arc::default(), teams: Arc::default(), dialect_state: Arc::default() }
+        Self {
+            client,
+            owner_key_cache: Arc::default(),
+            teams: Arc::default(),
+            dialect_state: Arc::default(),
+            full_owners: Arc::default(),
+        }
     }
 
     pub fn with_dialect(self, dialect_state: Arc<DialectState>) -> Self {
@@ -346,7 +355,13 @@ impl MetadataAccess {
             }
             let _step = access::commit_step();
             check_texts(&change, self.dialect())?;
-            refusal_to_error(self.client.commit_for(request, change).await?)
+            let owner = if let Change::Owner { owner, .. } = &change { Some(*owner) } else { None };
+            match (self.client.commit_for(request, change).await?, owner) {
+                (Outcome::Refused(refusal @ Refusal::QuotaExceeded), Some(owner)) => {
+                    Err(self.full_owners.note_refusal(UserId(owner.user_number()), refusal))
+                }
+                (outcome, _) => refusal_to_error(outcome),
+            }
         })
     }
 }

@@ -262,7 +262,8 @@ impl ObjectService {
         {
             return self.admit_through_source(bucket, principal, target, condition, bytes).await;
         }
-        let (rules, headroom) = found.map_err(Error::Refused)?;
+        let (rules, headroom) =
+            found.map_err(|refusal| self.metadata.full_owners.note_refusal(principal.user, refusal))?;
         self.metadata.check_headroom(principal, headroom).await?;
         Ok(InBucket { owner, bucket, found: rules })
     }

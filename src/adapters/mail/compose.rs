@@ -25,6 +25,8 @@ pub enum Note {
     Space { name: String },
     Upload { folder: String, file: String, link: String },
     Mention { by: String, file: String, text: String, link: String },
+    Offer { by: String, folder: String },
+    FullSpace { space: String, percent: u64, link: String },
     AlarmRaised { host: u64, name: String, text: String, time: String },
     AlarmOver { host: u64, name: String, time: String },
     Test,
@@ -99,7 +101,7 @@ impl MailComposer<'_> {
         let (english, korean, page) = match kind {
             MailKind::Shares => ("shares", "공유", "/with-me"),
             MailKind::Uploads => ("uploads", "업로드", "/recent"),
-            MailKind::Mentions => ("mentions", "언급", "/"),
+            MailKind::Mentions => ("mentions", "언급", "/mentions"),
             MailKind::Alarms => ("changes of alarms", "경보 변동", "/server/cluster"),
             _ => ("events", "알림", "/"),
         };
@@ -174,6 +176,25 @@ impl MailComposer<'_> {
                     format!("{by} 님이 “{file}”에서 나를 언급했습니다"),
                 ),
                 format!("> {text}"),
+                format!("{origin}{link}"),
+            ],
+            Note::Offer { by, folder } => vec![
+                self.localized(
+                    format!("{by} offers you the folder “{folder}”"),
+                    format!("{by} 님이 “{folder}” 폴더를 넘겨주려고 합니다"),
+                ),
+                self.localized("Accept or decline it within 14 days:", "14일 안에 수락하거나 거절하세요:"),
+                format!("{origin}/drive"),
+            ],
+            Note::FullSpace { space, percent, link } => vec![
+                self.localized(
+                    format!("The space “{space}” is too full for an upload"),
+                    format!("“{space}” 팀 공간의 용량이 부족해 파일을 올리지 못했습니다"),
+                ),
+                self.localized(
+                    format!("It uses {percent}% of its quota. Empty its trash, or ask your admin for a larger quota."),
+                    format!("할당량의 {percent}%를 쓰고 있습니다. 휴지통을 비우거나 관리자에게 할당량을 늘려 달라고 요청하세요."),
+                ),
                 format!("{origin}{link}"),
             ],
             Note::AlarmRaised { host, name, text, time } => {

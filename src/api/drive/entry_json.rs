@@ -13,6 +13,7 @@ use onggi_services::drive::feed::Item;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::annotations::Authors;
 use crate::{file_metadata, text_form};
 
 /// A file, a folder or a removed entry, by `type`.
@@ -51,10 +52,18 @@ pub struct FileJson {
     pub md5: Option<String>,
     pub mime_type: String,
     pub etag: String,
+    /// The user who wrote the current revision. Listings, searches and `/files/metadata` name every user. Other
+    /// responses name only you and the owner, and have `u` and a number for the others.
     pub author: String,
+    /// `true` if the author's account was deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub author_deleted: Option<bool>,
     pub device: String,
     /// The number of revisions, including the current one.
     pub revisions: u64,
+    /// The number of comments, in listings, searches and `/files/metadata`. Missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comments: Option<u64>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -95,7 +104,7 @@ pub struct RevisionJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private: Option<bool>,
     pub author: String,
-    /// `true` if the author's account was deleted. Only owners and members of a space get this field.
+    /// `true` if the author's account was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author_deleted: Option<bool>,
     pub device: String,
@@ -116,6 +125,9 @@ pub struct TrashJson {
     pub path: String,
     #[schema(format = DateTime)]
     pub deleted: String,
+    /// The user who deleted it. `null` if that account was deleted.
+    pub deleted_by: Option<String>,
+    pub deleted_device: String,
     /// From this time on, the server may delete the item permanently.
     #[schema(format = DateTime)]
     pub expires: String,
@@ -158,6 +170,8 @@ impl EntryJson {
                     author: author(actor, &head.author),
                     device: head.author.device.clone(),
                     revisions: file.revisions + 1,
+                    author_deleted: None,
+                    comments: None,
                 }))
             }
         }
@@ -201,14 +215,16 @@ impl RevisionJson {
 }
 
 impl TrashJson {
-    pub fn new(actor: &Actor, item: &TrashRecord, retention: Duration) -> Self {
+    pub fn new(actor: &Actor, item: &TrashRecord, retention: Duration, authors: &Authors) -> Self {
         let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let entry = Entry { path: item.path.clone(), record: item.entry.clone() };
         Self {
             trashed: item.seq.to_string(),
-            entry: EntryJson::new(actor, &entry),
+            entry: authors.entry_json(actor, &entry, 0),
             path: item.path.clone(),
             deleted: text_form::time(item.trashed_ms),
+            deleted_by: authors.name(item.by.user).map(str::to_owned),
+            deleted_device: item.by.device.clone(),
             expires: text_form::time(item.trashed_ms.saturating_add(retention_ms)),
         }
     }

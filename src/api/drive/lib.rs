@@ -5,6 +5,7 @@
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]
 
+pub mod annotations;
 pub mod compat;
 pub mod cursor;
 pub mod entry_json;

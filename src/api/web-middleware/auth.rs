@@ -178,6 +178,14 @@ fn split_scheme(authorization: &str) -> (&'static str, &str) {
     (known.unwrap_or(""), rest.trim())
 }
 
+/// Returns the user name or mail address of a request's Basic credentials.
+pub fn basic_user(headers: &HeaderMap) -> Option<String> {
+    match split_scheme(headers.get(AUTHORIZATION)?.to_str().ok()?) {
+        ("basic", encoded) => decode_basic(encoded).map(|(user, _)| user),
+        _ => None,
+    }
+}
+
 /// Decodes Basic credentials. The user name contains no colon (RFC 7617).
 fn decode_basic(encoded: &str) -> Option<(String, String)> {
     let decoded = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;

@@ -409,6 +409,12 @@ pub struct File {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub private: bool,
     pub content_hash: Option<String>,
+    #[serde(default)]
+    pub author: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub author_deleted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comments: Option<u64>,
 }
 
 impl File {

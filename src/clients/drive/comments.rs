@@ -1,4 +1,4 @@
-//! `onggi drive comment`, `comments` and `uncomment`.
+//! `onggi drive comment`, `comments`, `uncomment` and `mentions`.
 
 use anyhow::Result;
 use clap::Args;
@@ -69,10 +69,38 @@ pub async fn list(client: &DriveClient, path: &str, json: bool) -> Result<()> {
         let author = comment["author"].as_str().unwrap_or(pick("(deleted user)", "(삭제된 사용자)"));
         let edited = if comment["edited"].is_null() { "" } else { pick("  edited", "  수정됨") };
         println!("{}  {author}  {}{edited}", text(&comment["comment"]), text(&comment["created"]));
-        // The text is indented, so that it cannot imitate the comment of another user.
-        for line in text(&comment["text"]).lines() {
-            println!("    {}", line.replace('\t', "    "));
+        print_text(comment);
+    }
+    Ok(())
+}
+
+/// Prints a comment's text indented, so that it cannot imitate the comment of another user.
+fn print_text(comment: &Value) {
+    for line in text(&comment["text"]).lines() {
+        println!("    {}", line.replace('\t', "    "));
+    }
+}
+
+pub async fn mentions(client: &DriveClient, limit: usize, json: bool) -> Result<()> {
+    let mut mentions = Vec::<Value>::new();
+    let mut cursor = Value::Null;
+    while mentions.len() < limit {
+        let page: Value = client.call_outside("/files/comments/mentions", &json!({ "cursor": cursor })).await?;
+        mentions.extend(page["mentions"].as_array().cloned().unwrap_or_default());
+        cursor = page["cursor"].clone();
+        if cursor.is_null() {
+            break;
         }
+    }
+    mentions.truncate(limit);
+    if json {
+        return output::print_json(&mentions);
+    }
+    for mention in &mentions {
+        let author = mention["author"].as_str().unwrap_or(pick("(deleted user)", "(삭제된 사용자)"));
+        let place = mention["place"].as_str().map(|place| format!("{place}: ")).unwrap_or_default();
+        println!("{author}  {}  {place}{}", text(&mention["time"]), text(&mention["entry"]["path"]));
+        print_text(mention);
     }
     Ok(())
 }

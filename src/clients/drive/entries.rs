@@ -72,18 +72,35 @@ pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool)
         return output::print_json(&entries);
     }
     let row = |entry: &Entry| match entry {
-        Entry::File(file) => {
-            vec![output::bytes(file.size), file.modified.clone(), file.rev.clone(), file.path.clone()]
-        }
-        Entry::Folder(folder) => {
-            vec![output::bytes(folder.bytes), String::new(), output::files(folder.files), format!("{}/", folder.path)]
-        }
-        Entry::Removed { path } => vec![String::new(), String::new(), String::new(), path.clone()],
+        Entry::File(file) => vec![
+            output::bytes(file.size),
+            file.modified.clone(),
+            if file.author_deleted { deleted_user() } else { file.author.clone() },
+            file.comments.map(|count| count.to_string()).unwrap_or_default(),
+            file.rev.clone(),
+            file.path.clone(),
+        ],
+        Entry::Folder(folder) => vec![
+            output::bytes(folder.bytes),
+            String::new(),
+            String::new(),
+            String::new(),
+            output::files(folder.files),
+            format!("{}/", folder.path),
+        ],
+        Entry::Removed { path } => [vec![String::new(); 5], vec![path.clone()]].concat(),
     };
     let rows: Vec<_> = entries.iter().map(row).collect();
-    let headings = pick(["SIZE", "MODIFIED", "REV", "PATH"], ["크기", "수정한 날짜", "버전", "경로"]);
+    let headings = pick(
+        ["SIZE", "MODIFIED", "BY", "COMMENTS", "REV", "PATH"],
+        ["크기", "수정한 날짜", "수정한 사람", "댓글", "버전", "경로"],
+    );
     print!("{}", output::table(&headings, &rows));
     Ok(())
+}
+
+fn deleted_user() -> String {
+    pick("(deleted user)", "(삭제된 사용자)").to_owned()
 }
 
 pub async fn create_folder(client: &DriveClient, path: &str, json: bool) -> Result<()> {
@@ -219,9 +236,17 @@ pub async fn trash(client: &DriveClient, json: bool) -> Result<()> {
         return output::print_json(&answer);
     }
     let items = answer["items"].as_array().cloned().unwrap_or_default();
-    let row = |item: &Value| vec![text(&item["trashed"]), text(&item["deleted"]), text(&item["path"])];
+    let row = |item: &Value| {
+        let by = match item.get("deleted_by") {
+            Some(Value::Null) => deleted_user(),
+            Some(name) => text(name),
+            // Older servers do not say.
+            None => String::new(),
+        };
+        vec![text(&item["trashed"]), text(&item["deleted"]), by, text(&item["path"])]
+    };
     let rows: Vec<_> = items.iter().map(row).collect();
-    let headings = pick(["ITEM", "DELETED", "PATH"], ["항목", "삭제한 날짜", "경로"]);
+    let headings = pick(["ITEM", "DELETED", "BY", "PATH"], ["항목", "삭제한 날짜", "삭제한 사람", "경로"]);
     print!("{}", output::table(&headings, &rows));
     Ok(())
 }
@@ -264,11 +289,7 @@ pub async fn list_revisions(client: &DriveClient, path: &str, limit: u32, json: 
             revision.rev.clone(),
             output::bytes(revision.size),
             revision.modified.clone(),
-            if revision.author_deleted {
-                pick("(deleted user)", "(삭제된 사용자)").to_owned()
-            } else {
-                revision.author.clone()
-            },
+            if revision.author_deleted { deleted_user() } else { revision.author.clone() },
             revision.device.clone(),
             reason.to_owned(),
             mark.to_owned(),

@@ -128,6 +128,8 @@ enum SignedIn {
     Share(sharing::ShareArguments),
     /// List your team spaces, and the folders and files that other users share with you
     Shared,
+    /// Rename the team space that --in names; its bucket and its WebDAV folder keep their names
+    RenameSpace { title: String },
     /// List the users and teams that a folder or file is shared with
     Members { path: String },
     /// List share links of a file or folder, or all of them
@@ -145,6 +147,11 @@ enum SignedIn {
     Comment(comments::CommentArguments),
     /// List the comments of a file
     Comments { path: String },
+    /// List the newest comments that mention you
+    Mentions {
+        #[arg(long, default_value_t = 20)]
+        limit: usize,
+    },
     /// Delete a comment, by the number that `comments` shows
     Uncomment { path: String, number: String },
     /// Sync a local folder with a folder in the drive
@@ -198,6 +205,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Share(share) => sharing::share(&client, share, json).await,
         SignedIn::Links { path } => sharing::list_links(&client, path, json).await,
         SignedIn::Shared => sharing::shared(&client, json).await,
+        SignedIn::RenameSpace { title } => sharing::rename_space(&client, &title, json).await,
         SignedIn::Members { path } => sharing::list_members(&client, &path, json).await,
         SignedIn::Unshare { shared, with_team: Some(team), .. } => {
             sharing::remove_team(&client, &shared, &team, json).await
@@ -208,6 +216,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         }
         SignedIn::Comment(arguments) => comments::write(&client, arguments, json).await,
         SignedIn::Comments { path } => comments::list(&client, &path, json).await,
+        SignedIn::Mentions { limit } => comments::mentions(&client, limit, json).await,
         SignedIn::Uncomment { path, number } => comments::delete(&client, &path, &number, json).await,
         SignedIn::Sync(arguments) => sync::sync(own, shared_folder, arguments, json).await,
         SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,

@@ -144,6 +144,11 @@ struct SharedFolder {
     root: String,
     name: String,
     owner: String,
+    /// The titles differ from the names after a space was renamed. Older servers send none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    title: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner_title: Option<String>,
     #[serde(default, skip_serializing)]
     space: bool,
     role: String,
@@ -158,7 +163,11 @@ struct SharedFolder {
 impl SharedFolder {
     /// Returns the name by which `--in` selects it.
     fn label(&self) -> String {
-        if self.space { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
+        self.label_with(self.owner_title.as_deref().unwrap_or(&self.owner))
+    }
+
+    fn label_with(&self, owner: &str) -> String {
+        if self.space { owner.to_owned() } else { format!("{owner}/{}", self.name) }
     }
 }
 
@@ -248,6 +257,18 @@ pub async fn remove_member(client: &DriveClient, path: &str, user: &str, json: b
     )
 }
 
+pub async fn rename_space(client: &DriveClient, title: &str, json: bool) -> Result<()> {
+    if client.root().is_none() {
+        bail!(say!("name the space with `--in`", "`--in` 옵션으로 팀 공간을 지정하세요"));
+    }
+    let renamed: Value = client.call("/shared/rename", &json!({ "title": title })).await?;
+    if json {
+        return output::print_json(&renamed);
+    }
+    println!("{}", say!("the space is now called {}", "팀 공간의 이름을 바꿨습니다: {}", text(&renamed["title"])));
+    Ok(())
+}
+
 /// Lists the folders and files that other users share with this one.
 pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
     let folders = shared_with_me(client).await?;
@@ -276,18 +297,24 @@ pub async fn enter(own: &DriveClient, folder: Option<&str>) -> Result<DriveClien
 /// Returns the root ID of a shared folder or file. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
 async fn resolve_root(client: &DriveClient, folder: &str) -> Result<String> {
     let folders = shared_with_me(client).await?;
-    let is_named = |shared: &&SharedFolder| shared.root == folder || shared.label() == folder;
     let (owner, name) = folder.split_once('/').unwrap_or_default();
-    let is_alike = |shared: &&SharedFolder| {
+    let is_alike = |shared: &SharedFolder, its_owner: &str| {
         if shared.space {
-            user_name::is_same(&shared.name, folder)
+            user_name::is_same(its_owner, folder)
         } else {
-            user_name::is_same(&shared.owner, owner) && folded(&shared.name) == folded(name)
+            user_name::is_same(its_owner, owner) && folded(&shared.name) == folded(name)
         }
     };
-    let mut named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
+    // Names never change, so they come before titles.
+    let mut named: Vec<&SharedFolder> =
+        folders.iter().filter(|shared| shared.root == folder || shared.label_with(&shared.owner) == folder).collect();
     if named.is_empty() {
-        named = folders.iter().filter(is_alike).collect();
+        named = folders.iter().filter(|shared| is_alike(shared, &shared.owner)).collect();
+    }
+    if named.is_empty() {
+        let has_title =
+            |shared: &&SharedFolder| shared.owner_title.as_ref().is_some_and(|title| is_alike(shared, title));
+        named = folders.iter().filter(has_title).collect();
     }
     match named[..] {
         [one] => Ok(one.root.clone()),

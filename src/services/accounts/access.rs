@@ -53,7 +53,11 @@ impl AccountService {
         match proof {
             Proof::Bearer(_) => {}
             Proof::Basic { user, .. } if user_name::is_same(user, &caller.principal.name) => {}
-            Proof::Basic { .. } => return self.count_invalid_token(Err(AccountError::InvalidToken), address),
+            Proof::Basic { user, .. } => {
+                if !Box::pin(self.has_address(caller.principal.user, user)).await? {
+                    return self.count_invalid_token(Err(AccountError::InvalidToken), address);
+                }
+            }
             Proof::Console { csrf, .. } => check_csrf(&token, csrf)?,
         }
         caller.principal.credential_check = self.credential_check(caller.principal.user, caller.grant);

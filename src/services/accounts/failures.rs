@@ -1,5 +1,5 @@
-//! Limits the rate of wrong passwords and tokens. Each user name and each address has a budget, which refills slowly.
-//! Each node has its own budgets.
+//! Limits the rate of wrong passwords and tokens. Each typed name, each account and each client address has a budget,
+//! which refills slowly. Each node has its own budgets.
 //!
 //! Invariant: the memory use is fixed. A hash with a random seed assigns each name or address to a cell, and all that
 //! share a cell share its budget. The `governor` crate does not fit, because it cannot refund a successful attempt.
@@ -8,6 +8,8 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
+use onggi_cluster::id::UserId;
+use onggi_mail::MailAddress;
 use parking_lot::Mutex;
 
 use crate::accounts::user_name;
@@ -29,6 +31,7 @@ pub(super) struct FailureLimiter {
     seed: RandomState,
     start: Instant,
     users: Mutex<Vec<Cell>>,
+    accounts: Mutex<Vec<Cell>>,
     addresses: Mutex<Vec<Cell>>,
 }
 
@@ -41,25 +44,27 @@ pub(super) struct Attempt<'a> {
     failures: &'a FailureLimiter,
     user: usize,
     address: usize,
+    account: Option<usize>,
+    began: Instant,
 }
 
 impl FailureLimiter {
     pub fn new(now: Instant) -> Self {
         let cells = || Mutex::new(vec![0; CELLS]);
-        Self { seed: RandomState::new(), start: now, users: cells(), addresses: cells() }
+        Self { seed: RandomState::new(), start: now, users: cells(), accounts: cells(), addresses: cells() }
     }
 
     /// Charges one attempt to the user name and the address. Call this before checking a password. The error is the
     /// time to wait.
     pub fn begin(&self, user: &str, address: IpAddr, now: Instant) -> Result<Attempt<'_>, Duration> {
-        let user = self.cell_of(&user_name::key(user));
+        let user = self.cell_of(&user_name::key(MailAddress::key(user).as_deref().unwrap_or(user)));
         let address = self.cell_of(&network(address));
         charge(&self.addresses, address, ADDRESS_BUDGET, self.elapsed_ms(now))?;
         if let Err(wait) = charge(&self.users, user, USER_BUDGET, self.elapsed_ms(now)) {
             refund(&self.addresses, address, ADDRESS_BUDGET);
             return Err(wait);
         }
-        Ok(Attempt { failures: self, user, address })
+        Ok(Attempt { failures: self, user, address, account: None, began: now })
     }
 
     /// Counts a wrong token. Valid tokens are never delayed: nobody can guess 256 bits, so this only limits the work.
@@ -77,7 +82,20 @@ impl FailureLimiter {
 }
 
 impl Attempt<'_> {
+    /// Also charges the attempt to the account that the typed text has found, so that its name and its mail address
+    /// do not have a budget each. Returns false if the account's budget is used up.
+    pub fn charge_account(&mut self, user: UserId) -> bool {
+        let cell = self.failures.cell_of(&user);
+        let is_charged =
+            charge(&self.failures.accounts, cell, USER_BUDGET, self.failures.elapsed_ms(self.began)).is_ok();
+        self.account = is_charged.then_some(cell);
+        is_charged
+    }
+
     pub fn succeeded(self) {
+        if let Some(cell) = self.account {
+            refund(&self.failures.accounts, cell, USER_BUDGET);
+        }
         refund(&self.failures.users, self.user, USER_BUDGET);
         refund(&self.failures.addresses, self.address, ADDRESS_BUDGET);
     }
@@ -132,6 +150,18 @@ mod tests {
         assert_eq!(fail(&failures, "bob", 20, now), None, "somebody else");
         assert_eq!(fail(&failures, "ann", 20, now + Duration::from_secs(30)), None);
         assert_eq!(fail(&failures, "ann", 20, now + Duration::from_secs(45)), Some(Duration::from_secs(15)));
+    }
+
+    #[test]
+    fn the_names_of_an_account_share_its_budget() {
+        let now = Instant::now();
+        let failures = FailureLimiter::new(now);
+        let charge = |typed: &str| failures.begin(typed, address(1), now).map(|mut one| one.charge_account(UserId(2)));
+        for typed in ["ann@bücher.example", "ANN@xn--bcher-kva.example"].repeat(5) {
+            assert_eq!(charge(typed), Ok(true));
+        }
+        assert!(charge("Ann@Bücher.example").is_err());
+        assert_eq!(charge("ann"), Ok(false));
     }
 
     #[test]

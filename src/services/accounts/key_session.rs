@@ -76,7 +76,10 @@ impl AccountService {
             return opened.map_err(|error| audit_refusal(&sign_in, error));
         }
         // The secret was guessed at, so the attempt counts as failed even if one of the next steps fails.
-        if self.ldap.is_none() && self.account_by_name(&sign_in.user).await?.is_none() {
+        if self.ldap.is_none()
+            && self.account_by_name(&sign_in.user).await?.is_none()
+            && self.account_by_address(&sign_in.user).await?.is_none()
+        {
             // This takes as long as a wrong password, so that the time does not reveal which users exist.
             self.hasher.verify(sign_in.password.clone(), None).await?;
             return Err(audit_refusal(&sign_in, AccountError::WrongPassword));

@@ -1,5 +1,5 @@
-//! Sign-in with a user name and a password, or through an identity provider. The result is a grant: tokens for a
-//! program, a cookie for a browser, or a code for an OAuth client.
+//! Sign-in with a user name or mail address and a password, or through an identity provider. The result is a grant:
+//! tokens for a program, a cookie for a browser, or a code for an OAuth client.
 //!
 //! Invariant: all wrong credentials return the same error, and take as long as a successful sign-in.
 
@@ -12,6 +12,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 
 use super::exchange::Tokens;
 use super::factors::{Purpose, SecondStep};
+use super::failures::Attempt;
 use super::token::{Token, TokenKind};
 use super::{
     ACCESS_TOKEN_LIFETIME, AccountService, CODE_LIFETIME, CONSOLE_SESSION_LIFETIME, REFRESH_TOKEN_LIFETIME,
@@ -19,12 +20,13 @@ use super::{
 };
 use crate::accounts::exchange::Challenge;
 use crate::accounts::ldap::DirectoryPasswordCheck;
-use crate::accounts::{AccountError, Result};
+use crate::accounts::{Account, AccountError, Result};
 use crate::drive::name::DEVICE;
 use crate::{CredentialCheck, KeyPair, Principal, Secret, fresh};
 
 #[derive(Clone, Debug)]
 pub struct SignIn {
+    /// The user's name or mail address.
     pub user: String,
     pub password: Secret,
     pub second_factor: SecondStep,
@@ -217,11 +219,11 @@ impl AccountService {
     }
 
     async fn check_first_factor(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<VerifiedUser> {
-        let attempt = self
+        let mut attempt = self
             .failures
             .begin(&sign_in.user, sign_in.address, Instant::now())
             .map_err(|retry_after| AccountError::TooManyAttempts { retry_after })?;
-        let checked = self.verify_password(check, sign_in).await;
+        let checked = Box::pin(self.find_and_verify(check, sign_in, &mut attempt)).await;
         // An error is not a wrong password.
         if !matches!(checked, Ok(None)) {
             attempt.succeeded();
@@ -230,9 +232,55 @@ impl AccountService {
         if verified.user.enabled { Ok(verified) } else { Err(AccountError::Disabled) }
     }
 
+    /// Finds the account by its name or its mail address, and verifies the password. Returns `None` if either is wrong.
+    async fn find_and_verify(
+        &self,
+        check: &CredentialCheck,
+        sign_in: &SignIn,
+        attempt: &mut Attempt<'_>,
+    ) -> Result<Option<VerifiedUser>> {
+        let (account, is_by_address) = match self.account_by_name(&sign_in.user).await? {
+            Some(account) => (Some(account), false),
+            None => (self.account_by_address(&sign_in.user).await?, true),
+        };
+        if account.as_ref().is_some_and(|account| !attempt.charge_account(account.user.id)) {
+            // This looks like a wrong password. Otherwise it would show that a name and an address belong together.
+            self.hasher.verify(sign_in.password.clone(), None).await?;
+            return Ok(None);
+        }
+        match account {
+            Some(account) if is_by_address => self.verify_by_address(check, sign_in, account).await,
+            account => self.verify_password(check, sign_in, account).await,
+        }
+    }
+
+    async fn verify_by_address(
+        &self,
+        check: &CredentialCheck,
+        sign_in: &SignIn,
+        account: Account,
+    ) -> Result<Option<VerifiedUser>> {
+        let user = account.user.id;
+        let by_name = SignIn { user: account.user.name.clone(), ..sign_in.clone() };
+        let verified = self.verify_password(check, &by_name, Some(account)).await?;
+        if verified.is_some() || self.ldap.is_none() || self.is_directory_user(user).await? {
+            return Ok(verified);
+        }
+        // The directory may know another person by this address. Its errors count as a wrong password, because the
+        // stored password was tried.
+        match Box::pin(self.check_directory_password(check, sign_in, None, false)).await {
+            Ok(DirectoryPasswordCheck::Correct(user)) => self.verified_by_provider(user).await.map(Some),
+            Ok(DirectoryPasswordCheck::Local | DirectoryPasswordCheck::Wrong) | Err(_) => Ok(None),
+        }
+    }
+
     /// Verifies the password, locally or in the directory. Returns `None` if the user name or the password is wrong.
-    async fn verify_password(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
-        let account = self.account_by_name(&sign_in.user).await?;
+    async fn verify_password(
+        &self,
+        check: &CredentialCheck,
+        sign_in: &SignIn,
+        account: Option<Account>,
+    ) -> Result<Option<VerifiedUser>> {
         let local_user = account.as_ref().map(|account| account.user.id);
         let stored = account.and_then(|account| Some((account.user, account.password?)));
         let hash = stored.as_ref().map(|(_, password)| password.hash.clone());

@@ -3,7 +3,7 @@
 use onggi_cluster::metadata::account::{UserRecord, query, space};
 use onggi_cluster::metadata::view::MetadataView;
 
-pub(super) use onggi_formats::user_name::key;
+pub(crate) use onggi_formats::user_name::key;
 pub use onggi_formats::user_name::{find_by_name, is_same};
 
 /// Finds a person, and never a team space. Reads all users, unless the name is exact.
@@ -15,9 +15,19 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
     }
 }
 
-/// Finds a team space by any spelling of its name. This reads all users.
+/// Finds a team space by any spelling of its name, or else of its title. This reads all users.
 pub(crate) fn find_space(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
-    Ok(find_by_name(space::spaces(view)?, typed, |user| user.name.as_str()))
+    let spaces = space::spaces(view)?;
+    if let Some(named) = find_by_name(spaces.clone(), typed, |user| user.name.as_str()) {
+        return Ok(Some(named));
+    }
+    let wanted = key(typed);
+    for candidate in spaces {
+        if space::title(view, candidate.id)?.is_some_and(|title| key(&title.text) == wanted) {
+            return Ok(Some(candidate));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether a new user of this name would differ from another one only in spelling.

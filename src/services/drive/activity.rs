@@ -1,7 +1,7 @@
 //! The activity feed of a folder, and stars, which both help people find files again. This module decides who may see
-//! past activity, and defines the property in which a star is stored.
+//! past activity, and defines the properties in which stars are stored.
 
-use onggi_cluster::id::EntryId;
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::tree::command::At;
@@ -14,8 +14,11 @@ use crate::drive::entries::Entry;
 use crate::drive::feed::Item;
 use crate::{Error, RESOLVE_ATTEMPTS_MAX, Result};
 
-/// A star is the WebDAV property that Nextcloud's clients call a favourite.
+/// The owner's star is the WebDAV property that Nextcloud's clients call a favourite.
 pub const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
+/// Lists the numbers of the members who have starred an entry, separated by spaces. Clients can neither read nor set a
+/// property in this namespace.
+const MEMBER_STARS: (&str, &str) = (STAR.0, "onggi-member-stars");
 
 /// The latest event of an entry.
 pub struct ActivityItem {
@@ -63,34 +66,35 @@ impl DriveService {
         found.await?.map_err(Error::Refused)
     }
 
+    /// Sets or removes the actor's own star. Members of every role have stars.
     pub async fn star(&self, actor: &Actor, at: At, is_starred: bool) -> Result<()> {
-        if actor.member.is_some() {
-            return Err(Error::Refused(Refusal::RoleForbids));
-        }
         let entry = self.entry(actor, at).await?.record.id;
+        let member = actor.member.as_ref().map(|member| member.user);
         for _ in 0..RESOLVE_ATTEMPTS_MAX {
             let mut record = self.dav(actor, entry).await?;
-            if has_star(&record) == is_starred {
+            if has_star_of(member, &record) == is_starred {
                 return Ok(());
             }
-            let namespace = STAR.0.to_owned();
-            let name = STAR.1.to_owned();
-            record.properties.retain(|property| !is_star(property));
-            record.properties.extend(is_starred.then(|| DavProperty { namespace, name, content: "1".to_owned() }));
-            if self.set_dav(actor, entry, record).await? {
+            match member {
+                None => set_property(&mut record, STAR, if is_starred { "1" } else { "" }),
+                Some(user) => set_member_star(&mut record, user, is_starred),
+            }
+            if self.store_dav(actor, entry, record).await? {
                 return Ok(());
             }
         }
         Err(Error::Vanished)
     }
 
-    /// Returns a page of the starred entries that are not in the trash, and the `from` value for the next page.
+    /// Returns a page of the actor's starred entries that are not in the trash, and the `from` value for the next page.
     pub async fn starred(&self, actor: &Actor, from: EntryId, limit: usize) -> Result<(Vec<Entry>, Option<EntryId>)> {
-        self.read(actor, move |view, space| {
-            let (starred, next) = dav::entries_with(view, space, from, limit, has_star)?;
+        let member = actor.member.as_ref().map(|member| member.user);
+        self.read_within(actor, move |view, scope| {
+            let (starred, next) =
+                dav::entries_with(view, scope.tree, from, limit, |record| has_star_of(member, record))?;
             let mut entries = Vec::with_capacity(starred.len());
             for entry in starred {
-                entries.extend(tree::query::find(view, space, &At::Entry(entry))?.map(Entry::from));
+                entries.extend(scope.find(view, &At::Entry(entry))?);
             }
             Ok((entries, next))
         })
@@ -98,10 +102,46 @@ impl DriveService {
     }
 }
 
-fn is_star(property: &DavProperty) -> bool {
-    (property.namespace.as_str(), property.name.as_str()) == STAR
+fn property<'r>(record: &'r DavRecord, name: (&str, &str)) -> &'r str {
+    let found = record.properties.iter().find(|property| is_named(property, name));
+    found.map_or("", |property| property.content.trim())
 }
 
-pub fn has_star(record: &DavRecord) -> bool {
-    record.properties.iter().any(|property| is_star(property) && ["1", "true"].contains(&property.content.trim()))
+/// Replaces a property. Empty content removes it.
+fn set_property(record: &mut DavRecord, name: (&str, &str), content: &str) {
+    record.properties.retain(|property| !is_named(property, name));
+    if !content.is_empty() {
+        let (namespace, name) = name;
+        record.properties.push(DavProperty { namespace: namespace.into(), name: name.into(), content: content.into() });
+    }
+}
+
+fn is_named(property: &DavProperty, (namespace, name): (&str, &str)) -> bool {
+    property.namespace == namespace && property.name == name
+}
+
+fn set_member_star(record: &mut DavRecord, user: UserId, is_starred: bool) {
+    let number = user.0.to_string();
+    let mut numbers: Vec<&str> = property(record, MEMBER_STARS).split_whitespace().collect();
+    numbers.retain(|other| *other != number);
+    if is_starred {
+        numbers.push(&number);
+    }
+    let content = numbers.join(" ");
+    set_property(record, MEMBER_STARS, &content);
+}
+
+/// Returns whether an entry has the star of this member, or of the owner if `member` is `None`.
+pub fn has_star_of(member: Option<UserId>, record: &DavRecord) -> bool {
+    match member {
+        None => ["1", "true"].contains(&property(record, STAR)),
+        Some(user) => {
+            property(record, MEMBER_STARS).split_whitespace().any(|number| number.parse::<u64>() == Ok(user.0))
+        }
+    }
+}
+
+/// Returns whether the actor has starred an entry.
+pub fn has_star(actor: &Actor, record: &DavRecord) -> bool {
+    has_star_of(actor.member.as_ref().map(|member| member.user), record)
 }

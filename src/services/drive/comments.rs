@@ -4,7 +4,7 @@
 
 mod mentions;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
@@ -53,6 +53,8 @@ struct File {
     name: String,
     /// The entries through which others may see it, from the root down to the file itself. Never shown to the actor.
     roots: Vec<EntryId>,
+    /// The users and teams that are members of those entries.
+    members: BTreeSet<UserId>,
 }
 
 impl Services {
@@ -80,6 +82,15 @@ impl CommentService {
         let names = self.shares.names(authors).await?;
         let named = |record: CommentRecord| Comment { author: names.get(&record.author).cloned(), record };
         Ok(CommentPage { comments: records.into_iter().map(named).collect(), next })
+    }
+
+    /// Returns the number of comments for those of the files that have any. The actor must have found the files.
+    pub async fn counts(&self, actor: &Actor, files: BTreeSet<EntryId>) -> Result<BTreeMap<EntryId, u64>> {
+        if files.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let read = self.drive.read_existing(actor, move |view, tree| comments::counts(view, tree, &files));
+        Ok(read.await?.unwrap_or_default())
     }
 
     /// Posts a comment. A repeated call with the same `request` and text posts nothing, and only notifies the users who
@@ -134,12 +145,15 @@ impl CommentService {
             let Some(found) = query::find(view, scope.tree, &At::Entry(id))? else { return Ok(None) };
             // Each root costs several reads for each person whose access is checked, and most folders have no members.
             let mut roots = Vec::new();
+            let mut members = BTreeSet::new();
             for entry in found.route.folders().iter().map(|folder| folder.id).chain([id]) {
-                if entry == EntryId::ROOT || !query::members(view, scope.tree, entry)?.is_empty() {
+                let records = query::members(view, scope.tree, entry)?;
+                if !records.is_empty() {
                     roots.push(entry);
                 }
+                members.extend(records.into_iter().map(|(member, _)| member));
             }
-            Ok(Some(File { id, name: found.name.name, roots }))
+            Ok(Some(File { id, name: found.name.name, roots, members }))
         });
         Ok(read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?)
     }

@@ -146,7 +146,7 @@ impl DriveService {
         }
     }
 
-    async fn store_dav(&self, actor: &Actor, entry: EntryId, record: DavRecord) -> Result<bool> {
+    pub(super) async fn store_dav(&self, actor: &Actor, entry: EntryId, record: DavRecord) -> Result<bool> {
         let owner = Actor { member: None, ..actor.clone() };
         let next = DavRecord { step: record.step + 1, ..record };
         match self.change(&owner, TreeChange::SetDav { entry, next }).await {

@@ -143,7 +143,8 @@ impl DriveService {
         let fits = self.read_within(actor, move |view, scope| {
             if scope.can_edit() { incoming.check(view, owner, None, || Ok(0)) } else { Ok(Err(Refusal::RoleForbids)) }
         });
-        let headroom = fits.await?.map_err(Error::Refused)?;
+        let headroom =
+            fits.await?.map_err(|refusal| self.metadata.full_owners.note_refusal(actor.principal.user, refusal))?;
         self.metadata.check_headroom(&actor.principal, headroom).await
     }
 

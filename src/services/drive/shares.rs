@@ -10,6 +10,7 @@ mod links;
 mod members;
 mod notice_retries;
 mod notices;
+mod overview;
 mod spaces;
 mod team_mail;
 mod teams;
@@ -34,7 +35,9 @@ pub use link_access::LinkAccess;
 pub use link_access::LinkUpload;
 pub(crate) use link_token::ShareKey;
 pub use links::{LinkTerms, OwnedLink, OwnedLinkPage};
+pub(crate) use members::only_person;
 pub use members::{FolderMember, SharedRoot, SharedWithMe};
+pub use overview::{FoundMention, MentionPosition, PlacedEntry, StarPosition};
 
 /// The service for share links and members. It is cheap to clone.
 #[derive(Clone)]

@@ -20,11 +20,12 @@ use onggi_cluster::metadata::tree::{self, CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
 use onggi_formats::reason::Reason;
 
-use crate::accounts::user_name;
+use crate::accounts::{address, user_name};
 use crate::drive::actor::Actor;
-use crate::drive::shares::ShareError;
+use crate::drive::shares::{ShareError, only_person};
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
+use crate::mail::{MailService, Notice};
 use crate::{CredentialCheck, Principal, fresh};
 
 /// Name of the device in the trash.
@@ -42,6 +43,7 @@ const DONE_RETENTION_MS: u64 = 180 * 24 * 60 * 60 * 1000;
 #[derive(Clone)]
 pub struct TransferService {
     drive: DriveService,
+    mail: MailService,
 }
 
 /// A transfer as its parties see it.
@@ -75,8 +77,8 @@ fn is_party(user: UserId, job: &TransferRecord) -> bool {
 }
 
 impl TransferService {
-    pub(crate) fn new(drive: DriveService) -> Self {
-        Self { drive }
+    pub(crate) fn new(drive: DriveService, mail: MailService) -> Self {
+        Self { drive, mail }
     }
 
     /// Offers or gives a folder of the drive of `source` to the user named `to`. The caller has checked that `giver`
@@ -91,11 +93,14 @@ impl TransferService {
             return Err(ShareError::Invalid(Reason::TransferWholeDrive.message("give a folder, not the whole drive")));
         }
         let typed = to.to_owned();
-        let found = self.drive.metadata.read_system(move |view| match user_name::find(view, &typed)? {
-            Some(person) => Ok((Some(person), false)),
-            None => Ok((user_name::find_space(view, &typed)?, true)),
+        let found = self.drive.metadata.read_system(move |view| {
+            let people = address::people_called(view, &typed)?;
+            let space = if people.is_empty() { user_name::find_space(view, &typed)? } else { None };
+            Ok((people, space))
         });
-        let (to, is_space) = found.await?;
+        let (people, space) = found.await?;
+        let is_space = space.is_some();
+        let to = only_person(people)?.or(space);
         let to = to.filter(|to| to.enabled).ok_or(Error::Refused(Refusal::NoSuchUser))?;
         if to.id == source.principal.user {
             return Err(ShareError::Invalid(
@@ -137,6 +142,12 @@ impl TransferService {
         };
         self.commit(TransferChange::Create(job.clone())).await?;
         self.audit(Some(giver), "give a folder", &job).await;
+        if is_offer {
+            let notice = Notice::Offer { by: giver.name.clone(), folder: job.name.name.clone() };
+            if let Err(error) = self.mail.notify(job.to, notice).await {
+                tracing::warn!(%error, "cannot store the mail about an offer");
+            }
+        }
         Ok(self.describe(job).await?)
     }
 

@@ -20,6 +20,7 @@ use onggi_observability::access;
 use onggi_tasks::spawn;
 use sha2::{Digest, Sha256};
 
+use crate::accounts::address::people_called;
 use crate::accounts::factors::SecondStep;
 use crate::accounts::identity::NewUser;
 use crate::accounts::{AccountError, Caller, Result, check_password, user_name};
@@ -122,9 +123,9 @@ impl MailService {
     }
 
     async fn mail_password_link(&self, name: String, client_address: IpAddr) -> crate::Result<()> {
-        let found = self.metadata.read_system(move |view| match user_name::find(view, &name)? {
-            Some(user) => query::recipient(view, user.id),
-            None => Ok(None),
+        let found = self.metadata.read_system(move |view| match &people_called(view, &name)?[..] {
+            [user] => query::recipient(view, user.id),
+            _ => Ok(None),
         });
         let Some(to) = found.await?.filter(|to| to.may_have_link(MailKind::Password)) else { return Ok(()) };
         let Some(address) = to.contact.address.clone() else { return Ok(()) };

@@ -430,7 +430,8 @@ impl MultipartService {
                 Ok(incoming.check(view, owner, Some(bucket), replaced)?.map(|headroom| (record, headroom)))
             })
             .await?;
-        let (upload, headroom) = in_bucket.found.map_err(Error::Refused)?;
+        let (upload, headroom) =
+            in_bucket.found.map_err(|refusal| self.metadata.full_owners.note_refusal(principal.user, refusal))?;
         self.metadata.check_headroom(principal, headroom).await?;
         Ok(OpenUpload { owner: in_bucket.owner, bucket: in_bucket.bucket, upload })
     }

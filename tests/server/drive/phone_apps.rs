@@ -175,7 +175,7 @@ async fn strangers_and_former_members_get_nothing() {
     let by_id = async |client: &Client<'_>, route: &str, id: &str| {
         send_request(client, "GET", &format!("/index.php/{route}/preview?fileId={id}"), &[], Vec::new()).await.status
     };
-    // The trash and the stars belong to the owner, so even a member cannot use them.
+    // The trash belongs to the owner, so even a member cannot use it.
     for id in shared.split(',') {
         assert_eq!(by_id(&ben, "apps/files_trashbin", id).await, 403);
     }
@@ -183,8 +183,10 @@ async fn strangers_and_former_members_get_nothing() {
     let set = "<d:set><d:prop><oc:favorite>1</oc:favorite></d:prop></d:set>";
     let star = format!("<d:propertyupdate {SPACES}>{set}</d:propertyupdate>");
     let sea = "/remote.php/dav/files/ben/Shared%20with%20me/ana/trip/Sea.png";
-    let refused = send_request(&ben, "PROPPATCH", sea, &[], star.into()).await;
-    assert!(refused.status == 403 && refused.text().contains("favourites"), "{}", refused.text());
+    assert_eq!(send_request(&ben, "PROPPATCH", sea, &[], star.into()).await.status, 207);
+    for (client, name, stars) in [(&ben, "ben", "1"), (&ana, "ana", "")] {
+        assert_eq!(values(&search(client, name, &clause("eq", "oc:favorite", "yes")).await, "oc:favorite"), stars);
+    }
 
     ana.call("/members/remove", json!({ "path": "/trip", "user": "ben" })).await.ok();
     for (client, name) in [(&ben, "ben"), (&cy, "cy")] {

@@ -6,8 +6,6 @@ use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::account::UserRecord;
-use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
-use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
@@ -22,7 +20,7 @@ use utoipa::IntoParams;
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::space::{
-    CreateSpace, SetSpaceMember, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace,
+    CreateSpace, RenameSpace, SetSpaceMember, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace,
 };
 use crate::operations::{Subject, wire};
 
@@ -35,6 +33,7 @@ pub fn subject() -> Subject {
         routes: vec![
             routes!(list, create),
             routes!(delete, update),
+            routes!(rename),
             routes!(members, add),
             routes!(remove),
             routes!(remove_team),
@@ -49,14 +48,29 @@ pub fn subject() -> Subject {
 )]
 pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Space>> {
     let CreateSpace { name, quota_bytes } = wire::parse(&body)?;
-    let name = name.trim();
-    if check_user_name(name).is_err() {
-        let rule = format!("the name of a space must have 1 to {USER_NAME_CHARACTERS} letters, digits or - _ . @ +");
-        return Err(AdminError::invalid(rule).because(Reason::InvalidSpaceName { max: USER_NAME_CHARACTERS }));
-    }
-    api.services.shares.create_space(name, quota_bytes).await.map_err(share_error)?;
+    let name = api.services.shares.create_space(&name, quota_bytes).await.map_err(share_error)?;
     tracing::info!(target: "onggi::audit", space = name, "a space was created");
-    Ok(Json(to_message(&api, find(&api, name).await?).await?))
+    Ok(Json(to_message(&api, find(&api, &name).await?).await?))
+}
+
+/// Rename a space
+///
+/// This sets the title that people see. The space's name, its bucket and its WebDAV folder stay as they are. Other
+/// routes find the space by its name or by its title.
+#[utoipa::path(
+    put, path = "/spaces/{name}/title", operation_id = "rename_space", request_body = RenameSpace,
+    params(("name" = String, Path, description = "The name of the space.")), responses((status = 200, body = Space)),
+)]
+pub async fn rename(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<Space>> {
+    let RenameSpace { title } = wire::parse(&body)?;
+    let owner = owner(&api, &admin, &name).await?;
+    api.services.shares.rename_space(&owner, &title).await.map_err(share_error)?;
+    Ok(Json(to_message(&api, find(&api, &owner.principal.name).await?).await?))
 }
 
 /// List spaces
@@ -217,7 +231,8 @@ async fn to_message(api: &AdminApi, space: UserRecord) -> Result<Space> {
     let buckets = api.services.buckets.summaries(&owner).await?;
     let used_bytes: u64 = buckets.iter().map(|bucket| bucket.counters.bytes).sum();
     let UserRecord { id, name, enabled, quota_bytes, created_ms, .. } = space;
-    Ok(Space { id: id.0, name, enabled, quota_bytes, used_bytes, created_ms })
+    let title = api.services.shares.title_of(&owner).await?;
+    Ok(Space { id: id.0, name, title, enabled, quota_bytes, used_bytes, created_ms })
 }
 
 fn member_message(FolderMember { name, is_team, member, .. }: FolderMember) -> SpaceMember {

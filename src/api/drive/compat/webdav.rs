@@ -30,7 +30,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode, Uri, Version};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, Version};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::At;
@@ -184,15 +184,16 @@ fn precondition_failed(message: &str) -> DriveError {
 }
 
 impl DavResource {
-    /// Parses an address. `user` is the caller, whose name is in all their addresses.
-    fn parse(address: &str, user: &str) -> Result<Self> {
+    /// Parses an address. `user` is the caller, whose name is in all their addresses. The mail address with which the
+    /// caller has authenticated in `headers` may stand in for it.
+    fn parse(address: &str, user: &str, headers: &HeaderMap) -> Result<Self> {
         let decode = |part: &str| percent_decode_str(part).decode_utf8().map(String::from);
         let parts =
             address.split('/').filter(|part| !part.is_empty()).map(decode).collect::<std::result::Result<Vec<_>, _>>();
         let parts = parts.map_err(|_| DriveError::invalid("the address is not UTF-8"))?;
         let (base, names) = match &parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["remote.php", "dav", "files" | "uploads" | "trashbin" | "versions", owner, ..]
-                if !user_name::is_same(owner, user) =>
+                if !user_name::is_same(owner, user) && !is_login_address(owner, headers) =>
             {
                 return Err(forbidden("this address is of another user"));
             }
@@ -215,9 +216,17 @@ impl DavResource {
     }
 }
 
+fn is_login_address(text: &str, headers: &HeaderMap) -> bool {
+    auth::basic_user(headers).is_some_and(|login| onggi_services::accounts::address::is_same(text, &login))
+}
+
 impl<'a> DavRequest<'a> {
     fn new(api: &'a DriveApi, head: &'a Parts, user: &'a Actor) -> Self {
         Self { drive: api.drive(), mounts: Mounts { api, user }, head, actor: user.clone(), mount: None }
+    }
+
+    fn parse_address(&self, address: &str) -> Result<DavResource> {
+        DavResource::parse(address, &self.mounts.user.principal.name, &self.head.headers)
     }
 
     async fn run(&self, body: Body) -> Result<Response> {
@@ -229,15 +238,12 @@ impl<'a> DavRequest<'a> {
             let rule = error.fields.get("rule").and_then(|rule| rule.as_str());
             rule.is_some_and(|rule| ![NameRule::PathTooLong.code(), NameRule::TooDeep.code()].contains(&rule))
         };
-        let resource =
-            DavResource::parse(self.head.uri.path(), &self.actor.principal.name).map_err(|error| match method {
-                // No entry can have such a name, so it is not found. But an existing path can grow too long when its folder
-                // is moved.
-                "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_invalid_name(&error) => {
-                    DriveError::not_found(error.message)
-                }
-                _ => error,
-            })?;
+        let resource = self.parse_address(self.head.uri.path()).map_err(|error| match method {
+            // No entry can have such a name, so it is not found. But an existing path can grow too long when its folder
+            // is moved.
+            "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_invalid_name(&error) => DriveError::not_found(error.message),
+            _ => error,
+        })?;
         let (base, path) = match resource {
             DavResource::Entry { base, path } => (base, path),
             DavResource::ChunkedUpload { transfer, file } => {
@@ -366,7 +372,7 @@ impl<'a> DavRequest<'a> {
             Ok(uri) if uri.query().is_none() && !address.contains('#') => uri.path().to_owned(),
             _ => return Err(DriveError::invalid("the header Destination is no percent-encoded address")),
         };
-        match DavResource::parse(&path, &self.mounts.user.principal.name) {
+        match self.parse_address(&path) {
             Err(error) if error.status == StatusCode::NOT_FOUND => {
                 Err(forbidden("the destination is not in the drive"))
             }
@@ -411,7 +417,7 @@ mod tests {
 
     #[test]
     fn an_address_reaches_only_the_callers_drive() {
-        let parsed = |address: &str| match DavResource::parse(address, "ann@kiln") {
+        let parsed = |address: &str| match DavResource::parse(address, "ann@kiln", &HeaderMap::new()) {
             Ok(DavResource::Entry { base, path }) => format!("{base} {}", name::path_text(&path)),
             Ok(transfer) => format!("{transfer:?}"),
             Err(error) => error.status.as_u16().to_string(),

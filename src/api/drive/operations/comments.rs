@@ -1,19 +1,26 @@
 //! `/files/comments/*`: comments on a file, for its owner and the members who see it (docs/files/sharing.md).
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::State;
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::comments::Mention;
 use onggi_formats::reason::Reason;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::comments::{Comment, SavedComment};
 use onggi_services::drive::name;
+use onggi_services::drive::shares::{FoundMention, MentionPosition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::annotations::{Authors, PlacedEntryJson, author_of};
 use crate::entry_json::Done;
 use crate::error::{DriveError, Result};
-use crate::request::{Document, EntryReference, OwnOrSharedDrive, Root};
+use crate::operations::activity::parse_numbers;
+use crate::request::{Document, EntryReference, OwnDrive, OwnOrSharedDrive, Root};
 use crate::router::DriveApi;
 use crate::text_form;
 
@@ -179,7 +186,7 @@ pub struct SuggestedMentions {
 
 /// Find users to mention
 ///
-/// Of the first twenty names that begin like this, it returns those who see the file. None are named if the setting
+/// It returns up to twenty users who see the file and whose names begin like this. None are named if the setting
 /// `drive.suggest_users` is off.
 #[utoipa::path(
     post, path = "/files/comments/suggest", tag = "comments", operation_id = "suggest_mentions", params(Root),
@@ -201,6 +208,73 @@ pub async fn suggest(
     }
     let users = api.services().comments().suggest(&actor, at, &arguments.query).await?;
     Ok(Json(SuggestedMentions { users }))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct ListMentions {
+    #[schema(default = json!(PAGE_COMMENTS))]
+    limit: Option<usize>,
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct MentionList {
+    mentions: Vec<MentionJson>,
+    /// `null` on the last page. Earlier pages may be empty.
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct MentionJson {
+    #[serde(flatten)]
+    file: PlacedEntryJson,
+    comment: String,
+    /// The author of the comment. `null` if the user was deleted.
+    author: Option<String>,
+    text: String,
+    /// When the comment was posted.
+    #[schema(format = DateTime)]
+    time: String,
+}
+
+/// List the comments that mention you, newest first
+///
+/// Only comments on files that you can still see are listed.
+#[utoipa::path(
+    post, path = "/files/comments/mentions", tag = "comments", operation_id = "list_mentions",
+    request_body = ListMentions,
+    responses((status = 200, description = "A page.", body = MentionList)),
+)]
+pub async fn mentions(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(arguments): Document<ListMentions>,
+) -> Result<Json<MentionList>> {
+    // The cursor needs no seal: any numbers lead only to the caller's own mentions.
+    let numbers = arguments.cursor.as_deref().map(parse_numbers::<4>).transpose()?;
+    let after = numbers.map(|[time_ms, owner, file, number]| MentionPosition {
+        owner: UserId(owner),
+        mention: Mention { time_ms, file: EntryId(file), number },
+    });
+    let limit = arguments.limit.unwrap_or(PAGE_COMMENTS).clamp(1, PAGE_COMMENTS_MAX);
+    let (found, next) = api.shares().mentions(&actor, after, limit).await?;
+    let mut users = BTreeSet::new();
+    for FoundMention { file, comment } in &found {
+        users.insert(comment.author);
+        users.extend(author_of(&file.entry.record));
+    }
+    let authors = Authors::read(&api, &actor, users).await?;
+    let mention_json = |FoundMention { file, comment }| MentionJson {
+        file: authors.placed_json(file),
+        comment: comment.number.to_string(),
+        author: authors.name(comment.author).map(str::to_owned),
+        time: text_form::time(comment.created_ms),
+        text: comment.text,
+    };
+    let cursor = next.map(|MentionPosition { owner, mention }| {
+        format!("{}-{}-{}-{}", mention.time_ms, owner.0, mention.file.0, mention.number)
+    });
+    Ok(Json(MentionList { mentions: found.into_iter().map(mention_json).collect(), cursor }))
 }
 
 fn number_of(comment: &str) -> Result<u64> {

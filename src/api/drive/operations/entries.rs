@@ -7,6 +7,7 @@ use onggi_formats::reason::Reason;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::annotations::{Annotations, Authors, author_of};
 use crate::entry_json::{Done, EntryJson, TrashJson};
 use crate::error::{DriveError, Result};
 use crate::request::{
@@ -30,7 +31,8 @@ pub async fn metadata(
     Document(arguments): Document<EntryReference>,
 ) -> Result<Json<EntryJson>> {
     let entry = api.drive().entry(&actor, arguments.at()?).await?;
-    Ok(Json(EntryJson::new(&actor, &entry)))
+    let annotations = Annotations::read(&api, &actor, vec![&entry]).await?;
+    Ok(Json(annotations.entry_json(&actor, &entry)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -276,7 +278,9 @@ pub async fn list_trash(
     let has_more = items.len() > limit;
     items.truncate(limit);
     let cursor = items.last().map(|item| item.seq.to_string());
-    let items = items.iter().map(|item| TrashJson::new(&actor, item, api.trash_retention())).collect();
+    let users = items.iter().flat_map(|item| author_of(&item.entry).into_iter().chain([item.by.user])).collect();
+    let authors = Authors::read(&api, &actor, users).await?;
+    let items = items.iter().map(|item| TrashJson::new(&actor, item, api.trash_retention(), &authors)).collect();
     Ok(Json(TrashPage { items, cursor, has_more }))
 }
 

@@ -22,6 +22,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::annotations::annotate_items;
 use crate::entry_json::EntryJson;
 use crate::error::Result;
 use crate::long_poll::{self, Waited};
@@ -73,7 +74,7 @@ pub async fn list(
         .drive()
         .list(&actor, request::at(&arguments.path)?, arguments.recursive, entries_max(arguments.limit))
         .await?;
-    Ok(Json(page_json(&api, &actor, &page)))
+    Ok(Json(page_json(&api, &actor, &page).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -101,7 +102,7 @@ pub async fn list_continue(
 ) -> Result<Json<PageJson>> {
     let position = open_cursor(&api, &actor, &arguments.cursor)?;
     let page = api.drive().next_page(&actor, position, entries_max(arguments.limit)).await?;
-    Ok(Json(page_json(&api, &actor, &page)))
+    Ok(Json(page_json(&api, &actor, &page).await?))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -163,12 +164,12 @@ pub fn open_cursor(api: &DriveApi, actor: &Actor, cursor: &str) -> Result<Positi
     api.cursors_of(actor).open_for(actor.principal.user, cursor).ok_or_else(|| Error::CursorReset.into())
 }
 
-fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> PageJson {
-    PageJson {
-        entries: page.items.iter().map(|item| EntryJson::from_item(actor, item)).collect(),
+async fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> Result<PageJson> {
+    Ok(PageJson {
+        entries: annotate_items(api, actor, &page.items).await?,
         cursor: api.cursors_of(actor).seal(actor.principal.user, &page.next),
         has_more: page.has_more,
-    }
+    })
 }
 
 // `GET /files/events`: server-sent events, with a `change` whenever there are changes after the cursor. A slow client

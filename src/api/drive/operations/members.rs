@@ -1,14 +1,16 @@
 //! `/members/*` and `/shared/*`: folders and files that users share with each other, for their owners and for members
 //! (docs/files/sharing.md).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_formats::reason::Reason;
+use onggi_services::Error;
 use onggi_services::drive::name;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -18,7 +20,7 @@ use crate::error::{DriveError, Result};
 use crate::request::{Document, EntryReference, ManagedDrive, OwnDrive, SpaceRoot, shared_root};
 use crate::router::DriveApi;
 use crate::text_form;
-use onggi_services::drive::shares::{FolderMember, SharedWithMe};
+use onggi_services::drive::shares::{FolderMember, ShareError, SharedWithMe};
 
 const COUNTED_PATHS_MAX: usize = 100;
 
@@ -38,7 +40,7 @@ enum Role {
 pub struct Set {
     #[serde(flatten)]
     folder: EntryReference,
-    /// The name of the user.
+    /// The name or the mail address of the user.
     user: String,
     #[serde(default)]
     role: Role,
@@ -120,7 +122,7 @@ struct SharedFileJson {
 
 #[derive(Deserialize, ToSchema)]
 pub struct SuggestUsers {
-    /// The beginning of a name.
+    /// The beginning of a name, or a whole mail address.
     query: String,
 }
 
@@ -134,8 +136,13 @@ pub struct SuggestedUsers {
 struct SharedFolderJson {
     /// The `root` parameter for other operations.
     root: String,
+    /// For a space, the name that it was created with, which never changes.
     name: String,
     owner: String,
+    /// What to show in place of `name`. It differs for a space that was renamed.
+    title: String,
+    /// What to show in place of `owner`.
+    owner_title: String,
     /// `true` for a whole team space, which is its own owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     space: Option<bool>,
@@ -283,17 +290,23 @@ pub async fn shared_with_me(State(api): State<DriveApi>, OwnDrive(actor): OwnDri
     let all = api.shares().shared_with(&actor, None).await?;
     let teams: BTreeSet<UserId> = all.iter().filter_map(team_of).collect();
     let names = api.shares().team_names(teams).await?;
+    let owners: BTreeSet<UserId> = all.iter().map(|shared| shared.root.owner).collect();
+    let titles = api.shares().titles(owners).await?;
     for shared in all {
         let team = team_of(&shared).and_then(|team| names.get(&team).cloned());
         match (!shared.top.record.is_folder()).then(|| EntryJson::new(&shared.actor, &shared.top)) {
-            Some(entry) => listed.files.push(SharedFileJson { shared: SharedFolderJson::new(shared, team), entry }),
-            None => listed.folders.push(SharedFolderJson::new(shared, team)),
+            Some(entry) => {
+                listed.files.push(SharedFileJson { shared: SharedFolderJson::new(shared, team, &titles), entry })
+            }
+            None => listed.folders.push(SharedFolderJson::new(shared, team, &titles)),
         }
     }
     Ok(Json(listed))
 }
 
 /// Leave a shared folder or file
+///
+/// The last manager of a space gets 409 with the reason `last_manager`.
 #[utoipa::path(
     post, path = "/shared/leave", tag = "members", operation_id = "leave_shared_folder", request_body = Leave,
     responses((status = 200, description = "You left the folder. Only its owner can add you again.", body = Done)),
@@ -305,6 +318,33 @@ pub async fn leave(
 ) -> Result<Json<Done>> {
     api.shares().leave(&actor, shared_root(&arguments.root)?).await?;
     Ok(Json(Done {}))
+}
+
+#[derive(Deserialize, Serialize, ToSchema)]
+pub struct SpaceTitle {
+    title: String,
+}
+
+/// Rename a team space that you manage
+///
+/// This sets the title that people see. The space's bucket and its WebDAV folder keep their names.
+#[utoipa::path(
+    post, path = "/shared/rename", tag = "members", operation_id = "rename_space", params(SpaceRoot),
+    request_body = SpaceTitle,
+    responses((status = 200, description = "The title as it is stored.", body = SpaceTitle)),
+)]
+pub async fn rename_space(
+    State(api): State<DriveApi>,
+    ManagedDrive(actor): ManagedDrive,
+    Document(arguments): Document<SpaceTitle>,
+) -> Result<Json<SpaceTitle>> {
+    match api.shares().rename_space(&actor, &arguments.title).await {
+        Err(ShareError::Service(Error::Refused(Refusal::UserExists))) => Err(DriveError::conflict(
+            "exists",
+            Reason::UserOrSpaceExists.message("there is already a user or space with this name"),
+        )),
+        renamed => Ok(Json(SpaceTitle { title: renamed? })),
+    }
 }
 
 impl From<FolderMember> for MemberJson {
@@ -324,10 +364,26 @@ fn team_of(shared: &SharedWithMe) -> Option<UserId> {
 }
 
 impl SharedFolderJson {
-    fn new(SharedWithMe { root, name, owner, member, .. }: SharedWithMe, team: Option<String>) -> Self {
+    fn new(
+        SharedWithMe { root, name, owner, member, .. }: SharedWithMe,
+        team: Option<String>,
+        titles: &BTreeMap<UserId, String>,
+    ) -> Self {
         let since = text_form::time(member.since_ms);
         let space = (root.folder == EntryId::ROOT).then_some(true);
-        Self { root: text_form::shared_root(root), name, owner, space, role: member.role.into(), team, since }
+        let owner_title = titles.get(&root.owner).unwrap_or(&owner).clone();
+        let title = if space.is_some() { owner_title.clone() } else { name.clone() };
+        Self {
+            root: text_form::shared_root(root),
+            name,
+            owner,
+            title,
+            owner_title,
+            space,
+            role: member.role.into(),
+            team,
+            since,
+        }
     }
 }
 

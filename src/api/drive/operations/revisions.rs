@@ -7,6 +7,7 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::annotations::Authors;
 use crate::entry_json::{EntryJson, RevisionJson};
 use crate::error::{DriveError, Result};
 use crate::request::{self, Document, EntryReference, ManagedDrive, OwnOrSharedDrive, Root, SpaceRoot};
@@ -50,15 +51,12 @@ pub async fn list_revisions(
     let found = api.drive().revisions(&actor, arguments.entry.at()?, before_rev, limit).await?;
     let mut entries: Vec<RevisionJson> =
         found.revisions.iter().map(|revision| RevisionJson::new(&actor, revision, found.file.head.rev)).collect();
-    // The owner, and members of a space, see who the other authors are: members, and earlier owners of the folder.
-    let authors = found.revisions.iter().map(|revision| revision.author.user).collect::<BTreeSet<_>>();
-    if actor.has_whole_tree() && authors.iter().any(|author| *author != actor.principal.user) {
-        let names = api.shares().names(authors).await?;
-        for (entry, revision) in entries.iter_mut().zip(&found.revisions) {
-            match names.get(&revision.author.user) {
-                Some(name) => entry.author.clone_from(name),
-                None => entry.author_deleted = Some(true),
-            }
+    let users: BTreeSet<_> = found.revisions.iter().map(|revision| revision.author.user).collect();
+    let authors = Authors::read(&api, &actor, users).await?;
+    for (entry, revision) in entries.iter_mut().zip(&found.revisions) {
+        match authors.name(revision.author.user) {
+            Some(name) => name.clone_into(&mut entry.author),
+            None => entry.author_deleted = Some(true),
         }
     }
     Ok(Json(RevisionPage { entries, has_more: found.has_more, is_deleted: found.file.trashed.is_some() }))

@@ -11,6 +11,7 @@ use onggi_formats::reason::Reason;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::annotations::annotate_entries;
 use crate::entry_json::EntryJson;
 use crate::error::{DriveError, Result};
 use crate::request::{self, Document, OwnOrSharedDrive, Root};
@@ -86,7 +87,7 @@ pub async fn search(
     // The cursor is a path below the folder, so a forged one finds nothing else.
     let search = NameSearch { words: arguments.query, extensions: Vec::new(), after: arguments.cursor, limit };
     let found = api.drive().search_where(&actor, request::at(&arguments.path)?, search, filter).await?;
-    let entries = found.entries.iter().map(|entry| EntryJson::new(&actor, entry)).collect();
+    let entries = annotate_entries(&api, &actor, &found.entries).await?;
     Ok(Json(Found { entries, has_more: found.next.is_some(), cursor: found.next }))
 }
 

@@ -133,7 +133,7 @@ pub async fn list(
     let role = access.link.role;
     if role == LinkRole::Drop {
         let entry = SharedEntryJson::without_contents(&access.shared_entry);
-        let owner = Some(access.owner().principal.name.clone());
+        let owner = Some(api.shares().title_of(&access.owner().principal).await?);
         let closed = ListJson { entry, role: role.into(), owner, entries: Vec::new(), cursor: None, has_more: false };
         return Ok(private(Json(closed).into_response()));
     }

@@ -9,6 +9,7 @@ use crate::audit::{Showable, audited};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateSpace {
+    /// The permanent name, which may contain spaces.
     pub name: String,
     /// The most bytes that the space may hold. Default: no limit.
     pub quota_bytes: Option<u64>,
@@ -26,11 +27,25 @@ pub struct UpdateSpace {
 
 audited!(UpdateSpace { shown: [quota_bytes] });
 
+/// The new title of a team space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RenameSpace {
+    pub title: String,
+}
+
+audited!(RenameSpace { shown: [title] });
+
 /// A team space, which is a drive that belongs to no single user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Space {
     pub id: u64,
+    /// The name that the space was created with. Its bucket and its WebDAV folder are named after it.
     pub name: String,
+    /// What people see. It is the name until the space is renamed.
+    #[serde(default)]
+    #[schema(required)]
+    pub title: String,
     /// It is false if the deletion of the space was interrupted.
     pub enabled: bool,
     /// The most bytes that the space may hold, or null if there is no limit.

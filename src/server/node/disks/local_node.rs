@@ -169,6 +169,7 @@ impl StartingNode {
             jobs.spawn("notification sender", node.notification_sender.clone(), NotificationSender::run);
             let mail = (services.mail.clone(), node.cluster.metadata());
             jobs.spawn_finite("mail sender", mail, |(mail, metadata), stop| mail.run(metadata, stop));
+            jobs.spawn_finite("full spaces", services.shares.clone(), |shares, stop| shares.announce_full_spaces(stop));
             let events = (services.read_events.clone(), webhooks);
             jobs.spawn("read events", events, |(events, webhooks), stop| events.run(webhooks, stop));
             let access_log_options = (services.access_logs.clone(), access_log_options);

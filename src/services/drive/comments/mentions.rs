@@ -3,9 +3,12 @@
 //!
 //! Invariants: nobody is notified who cannot see the file, and no link contains a path.
 
+use std::collections::HashSet;
+
 use futures::future::try_join_all;
 use onggi_cluster::id::{EntryId, UserId};
-use onggi_cluster::metadata::account::{self, UserRecord};
+use onggi_cluster::metadata::account::{self, UserRecord, team};
+use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::comments::{CommentChange, CommentRecord, MENTIONS_MAX};
@@ -13,13 +16,18 @@ use onggi_cluster::metadata::tree::comments::{CommentChange, CommentRecord, MENT
 use super::{CommentService, File};
 use crate::accounts::user_name;
 use crate::drive::actor::Actor;
-use crate::drive::name::folded;
+use crate::drive::name::{folded, normalize_part};
 use crate::drive::shares::{Result, ShareError, SharedRoot};
 use crate::mail::Notice;
 use crate::{Error, Principal};
 
-/// The most users whose access is checked for one list of suggestions.
-const CANDIDATES_MAX: usize = 20;
+const SUGGESTIONS_MAX: usize = 20;
+
+/// What Korean and Japanese attach to a name. Anything may follow these, as in `님에게` or `한테는`.
+const OPEN_ENDINGS: [&str; 11] = ["님", "씨", "께", "에게", "한테", "이랑", "さん", "さま", "様", "くん", "ちゃん"];
+/// Korean particles that count only if nothing follows them, because they are also syllables of names.
+const PARTICLES: [&str; 15] =
+    ["이", "가", "은", "는", "을", "를", "의", "과", "와", "도", "만", "랑", "아", "야", "하고"];
 
 impl CommentService {
     /// Returns some other users who see the file, and whose names begin with the text, whatever its case.
@@ -28,20 +36,39 @@ impl CommentService {
         let requester = actor.user();
         let owner = actor.principal.user;
         let prefix = folded(prefix);
+        let members = file.members.clone();
         let read = self.drive.metadata.read_system(move |view| {
-            let mut users = account::space::people(view)?;
-            users.retain(|user| user.id != requester && user.enabled && folded(&user.name).starts_with(&prefix));
+            let mut users = Vec::new();
+            for user in account::space::people(view)? {
+                if user.id == requester || !user.enabled || !folded(&user.name).starts_with(&prefix) {
+                    continue;
+                }
+                if user.id == owner
+                    || members.contains(&user.id)
+                    || team::teams_of(view, user.id)?.iter().any(|(team, _)| members.contains(team))
+                {
+                    users.push(user);
+                }
+            }
             users.sort_by_cached_key(|user| (user.id != owner, folded(&user.name)));
-            users.truncate(CANDIDATES_MAX);
             Ok(users)
         });
-        let users: Vec<UserRecord> = read.await?;
-        let mut checks = Vec::with_capacity(users.len());
-        for user in &users {
-            checks.push(self.link_for(user, actor, &file));
+        // Almost all of these see the file, so the first batch usually fills the list.
+        let candidates: Vec<UserRecord> = read.await?;
+        let mut names = Vec::new();
+        for users in candidates.chunks(SUGGESTIONS_MAX) {
+            let mut checks = Vec::with_capacity(users.len());
+            for user in users {
+                checks.push(self.link_for(user, actor, &file));
+            }
+            let links = try_join_all(checks).await?;
+            names.extend(users.iter().zip(links).filter(|(_, link)| link.is_some()).map(|(user, _)| user.name.clone()));
+            if names.len() >= SUGGESTIONS_MAX {
+                break;
+            }
         }
-        let links = try_join_all(checks).await?;
-        Ok(users.iter().zip(links).filter(|(_, link)| link.is_some()).map(|(user, _)| user.name.clone()).collect())
+        names.truncate(SUGGESTIONS_MAX);
+        Ok(names)
     }
 
     /// Notifies the mentioned people who were not yet notified of this comment. Returns the names that could not be
@@ -99,9 +126,11 @@ impl CommentService {
         }
         let read = self.drive.metadata.read_system(move |view| {
             let users = account::space::people(view)?;
+            let keys: HashSet<String> = users.iter().map(|user| user_name::key(&user.name)).collect();
             let mut found = Vec::with_capacity(typed.len());
             for word in &typed {
-                let user = find_user(&users, word).or_else(|| find_user(&users, trim_punctuation(word)));
+                let name = possible_names(word).into_iter().find(|name| keys.contains(&user_name::key(name)));
+                let user = name.and_then(|name| find_user(&users, &name));
                 found.push((trim_punctuation(word).to_owned(), user));
             }
             Ok(found)
@@ -150,6 +179,29 @@ fn find_user(users: &[UserRecord], name: &str) -> Option<UserRecord> {
     user_name::find_by_name(users.iter().collect::<Vec<&UserRecord>>(), name, |user| user.name.as_str()).cloned()
 }
 
+/// Returns the names that a mentioned word may stand for, longest first: the word itself, and the word without an
+/// ending such as `님` or `에게`.
+fn possible_names(word: &str) -> Vec<String> {
+    let trimmed = normalize_part(trim_punctuation(word)).name;
+    let mut names = Vec::new();
+    for (at, _) in trimmed.char_indices().skip(1).take(USER_NAME_CHARACTERS) {
+        let (name, ending) = trimmed.split_at(at);
+        // These scripts put no space after a word in another script.
+        let changes_script = ending.starts_with(is_east_asian) && !name.ends_with(is_east_asian);
+        if changes_script || PARTICLES.contains(&ending) || OPEN_ENDINGS.iter().any(|open| ending.starts_with(open)) {
+            names.push(name.to_owned());
+        }
+    }
+    names.extend([trimmed, word.to_owned()]);
+    names.reverse();
+    names
+}
+
+/// Returns whether a character is Hangul, kana or a Chinese character.
+fn is_east_asian(c: char) -> bool {
+    matches!(c, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7a3}')
+}
+
 /// Returns the distinct words that follow an `@` at the start of a word. Like user names, they may contain `@`. The
 /// scan stops at the first word beyond `MENTIONS_MAX`.
 pub(super) fn mentioned_words(text: &str) -> Vec<&str> {
@@ -181,7 +233,19 @@ fn trim_punctuation(word: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::{EntryId, SharedRoot, UserId, mentioned_words, page_address, trim_punctuation};
+    use super::{EntryId, SharedRoot, UserId, mentioned_words, page_address, possible_names, trim_punctuation};
+
+    #[test]
+    fn an_ending_is_not_part_of_the_name() {
+        for (word, name) in
+            [("지우님", "지우"), ("지우님께.", "지우"), ("지우가", "지우"), ("ben에게", "ben"), ("benさん", "ben")]
+        {
+            assert!(possible_names(word).iter().any(|possible| possible == name), "{word}");
+        }
+        for word in ["지우개", "benjamin", "지우이야기"] {
+            assert_eq!(possible_names(word), [word, word]);
+        }
+    }
 
     #[test]
     fn a_mention_begins_a_word_and_ends_before_punctuation() {

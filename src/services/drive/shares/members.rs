@@ -19,10 +19,12 @@ use onggi_types::format::Level;
 
 use super::ShareService;
 use super::teams::ShareNote;
+use crate::accounts::address;
 use crate::drive::actor::{Actor, Member};
 use crate::drive::departure::postponed;
 use crate::drive::entries::Entry;
 use crate::drive::links::Membership;
+use crate::drive::name::folded;
 use crate::drive::shares::{Result, ShareError};
 use crate::{Error, Principal};
 
@@ -121,16 +123,17 @@ impl ShareService {
             // The shares inside are ended first, so that an interrupted removal can be repeated.
             Box::pin(self.remove_inside(actor, member.id)).await?;
         }
-        self.drive.remove_member(actor, folder, member.id).await?;
+        self.change_role(actor, folder, member.id, None).await?;
         audit(actor, "remove a member", &member.name, folder, None);
         Ok(())
     }
 
-    /// Ends the user's own shares below the root, if they are a member of the root.
+    /// Ends the user's own shares below the root, if they are a member of the root who may be removed.
     async fn remove_inside(&self, actor: &Actor, user: UserId) -> Result<()> {
         if self.drive.members(actor, EntryId::ROOT).await?.iter().all(|(member, _)| *member != user) {
             return Ok(());
         }
+        self.successor(actor, user).await?;
         for ((owner, folder), notes) in self.share_notes(user).await? {
             let is_own = notes.iter().any(|note| note.team.is_none());
             if is_own && owner == actor.principal.user && folder != EntryId::ROOT {
@@ -167,12 +170,16 @@ impl ShareService {
     pub async fn leave(&self, caller: &Actor, root: SharedRoot) -> Result<()> {
         let actor = self.actor_without_check(&caller.principal, &caller.device, root).await?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
-        if root.folder == EntryId::ROOT {
+        let user = caller.principal.user;
+        let removed = if root.folder == EntryId::ROOT {
             // Leaving ends the shares inside, as a removal does. Otherwise a member could keep them by leaving first.
             let space = Actor { member: None, ..actor.clone() };
-            Box::pin(self.remove_inside(&space, caller.principal.user)).await?;
-        }
-        match self.drive.remove_member(&actor, root.folder, caller.principal.user).await {
+            Box::pin(self.remove_inside(&space, user)).await?;
+            self.change_role(&space, root.folder, user, None).await
+        } else {
+            self.drive.remove_member(&actor, root.folder, user).await
+        };
+        match removed {
             Err(Error::Refused(Refusal::NotAMember))
                 if self.enter(&caller.principal, &caller.device, root).await.is_ok() =>
             {
@@ -258,13 +265,21 @@ impl ShareService {
         Ok(owner.map(|owner| Actor::for_member(owner, member, device)))
     }
 
-    /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case.
+    /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case. An
+    /// address finds its users only if it is complete, so that nobody can find out addresses letter by letter.
     pub async fn suggest(&self, actor: &Actor, prefix: &str) -> Result<Vec<String>> {
         let requester = actor.principal.user;
-        let prefix = prefix.to_lowercase();
-        let users = self.metadata.read_system(account::space::people).await?;
-        let others = users.into_iter().filter(|user| user.enabled && user.id != requester).map(|user| user.name);
-        let names: BTreeSet<String> = others.filter(|name| name.to_lowercase().starts_with(&prefix)).collect();
+        let typed = prefix.to_owned();
+        let read = self.metadata.read_system(move |view| {
+            let prefix = folded(&typed);
+            let mut users = account::space::people(view)?;
+            users.retain(|user| folded(&user.name).starts_with(&prefix));
+            users.extend(address::holders(view, &typed)?);
+            Ok(users)
+        });
+        let users: Vec<UserRecord> = read.await?;
+        let others = users.into_iter().filter(|user| user.enabled && user.id != requester);
+        let names: BTreeSet<String> = others.map(|user| user.name).collect();
         Ok(names.into_iter().take(SUGGESTIONS_MAX).collect())
     }
 
@@ -284,11 +299,22 @@ impl ShareService {
         Ok(self.drive.entry(actor, at).await?.record.id)
     }
 
-    async fn user(&self, name: &str) -> Result<UserRecord> {
-        let name = name.to_owned();
-        let user = self.metadata.read_system(move |view| crate::accounts::user_name::find(view, &name)).await?;
-        Ok(user.ok_or(Error::Refused(Refusal::NoSuchUser))?)
+    /// Finds a person by name or by mail address.
+    async fn user(&self, typed: &str) -> Result<UserRecord> {
+        let typed = typed.to_owned();
+        let people = self.metadata.read_system(move |view| address::people_called(view, &typed)).await?;
+        Ok(only_person(people)?.ok_or(Error::Refused(Refusal::NoSuchUser))?)
     }
+}
+
+/// Returns the person whom a name or an address has found. Fails if an address has found several.
+pub(crate) fn only_person(mut people: Vec<UserRecord>) -> Result<Option<UserRecord>> {
+    if people.len() > 1 {
+        return Err(ShareError::Invalid(
+            Reason::AmbiguousMailAddress.message("several users have this mail address: use the user's name"),
+        ));
+    }
+    Ok(people.pop())
 }
 
 /// Returns the actor with the membership that admits them: that of `team`, or their own if it is `None`.

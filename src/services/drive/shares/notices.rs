@@ -1,20 +1,27 @@
-//! Notifies people by mail of new shares, and of uploads to their drop links.
+//! Notifies people by mail of new shares, of uploads to their drop links, and of spaces that are full.
 //!
 //! Invariant: a share or an upload that has succeeded does not fail because of its mail.
 
 use std::time::Duration;
 
 use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::{self, space};
+use onggi_cluster::metadata::mail::{self, Fullness};
+use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
 use onggi_formats::percent::segment;
+use tokio_util::sync::CancellationToken;
 
-use crate::Result;
 use crate::drive::actor::Actor;
 use crate::drive::entries::Entry;
 use crate::drive::shares::notice_retries::{store_for_each, with_retries};
 use crate::drive::shares::{LinkAccess, ShareService};
 use crate::mail::Notice;
+use crate::{CredentialCheck, Principal, Result};
+
+/// The pause after full spaces were looked into, so that a stream of refused uploads causes few reads.
+const FULL_SPACES_PAUSE: Duration = Duration::from_secs(1);
 
 impl ShareService {
     /// Sets a member, and notifies them unless only their role changes.
@@ -27,7 +34,7 @@ impl ShareService {
     ) -> Result<()> {
         let should_notify = self.mail.has_server()
             && self.drive.members(actor, folder).await?.iter().all(|(member, _)| *member != user);
-        self.drive.set_member(actor, folder, user, role).await?;
+        self.change_role(actor, folder, user, Some(role)).await?;
         if should_notify {
             self.send_share_notices(actor, folder, &[user], &[]).await;
         }
@@ -51,7 +58,7 @@ impl ShareService {
     async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId], pauses: &[Duration]) -> Result<()> {
         let by = actor.user_name().to_owned();
         let notice = if entry == EntryId::ROOT {
-            Notice::Space { by, space: actor.principal.name.clone() }
+            Notice::Space { by, space: with_retries(pauses, || self.title_of(&actor.principal)).await? }
         } else {
             let shared = with_retries(pauses, || self.drive.entry(actor, At::Entry(entry))).await?;
             Notice::Share { by, file: name_of(&shared) }
@@ -72,7 +79,7 @@ impl ShareService {
         let owner = access.owner().principal.user;
         let (home, users): (String, Vec<UserId>) = if self.is_space(owner).await? {
             let managers = self.managers(access.owner()).await?;
-            (format!("/:{}-{:016x}", owner.0, EntryId::ROOT.0), managers.into_iter().collect())
+            (home_of_space(owner), managers.into_iter().collect())
         } else {
             (String::new(), vec![owner])
         };
@@ -82,6 +89,59 @@ impl ShareService {
         store_for_each(&users, &[], |user| self.mail.notify(user, notice.clone())).await;
         Ok(())
     }
+
+    /// Tells the managers of each space that has refused an upload on this node. Returns at once without a mail server.
+    pub async fn announce_full_spaces(self, stop: CancellationToken) {
+        if !self.mail.has_server() {
+            return;
+        }
+        let announce = async {
+            loop {
+                for owner in self.metadata.full_owners.take().await {
+                    warn_on_error(self.announce_if_full_space(owner).await);
+                }
+                tokio::time::sleep(FULL_SPACES_PAUSE).await;
+            }
+        };
+        let _: Option<()> = stop.run_until_cancelled(announce).await;
+    }
+
+    async fn announce_if_full_space(&self, owner: UserId) -> Result<()> {
+        if self.metadata.level() < SystemChange::FULL_SPACE_LEVEL {
+            return Ok(());
+        }
+        let read = self.metadata.read_system(move |view| {
+            if space::is_space(view, owner)? { account::query::user(view, owner) } else { Ok(None) }
+        });
+        let Some(record) = read.await? else { return Ok(()) };
+        let Some(quota_bytes) = record.quota_bytes else { return Ok(()) };
+        let actor = Actor::new(Principal::new(record, CredentialCheck::none()), String::new());
+        let used_bytes = self.drive.usage(&actor).await?.total;
+        let fullness = Fullness { quota_bytes, is_nearly_full: used_bytes >= quota_bytes - quota_bytes / 10 };
+        let now_ms = self.metadata.earliest_ms();
+        if !self
+            .metadata
+            .read_system(move |view| mail::query::is_full_space_news(view, owner, fullness, now_ms))
+            .await?
+        {
+            return Ok(());
+        }
+        let managers: Vec<UserId> = self.managers(&actor).await?.into_iter().collect();
+        if managers.is_empty() {
+            return Ok(());
+        }
+        let notice = Notice::FullSpace {
+            space: self.title_of(&actor.principal).await?,
+            percent: used_bytes.saturating_mul(100).checked_div(quota_bytes).unwrap_or(100),
+            link: format!("/drive{}", home_of_space(owner)),
+        };
+        self.mail.notify_of_full_space(owner, fullness, managers, notice).await
+    }
+}
+
+/// Returns the part of a path of the web page that selects a space.
+fn home_of_space(space: UserId) -> String {
+    format!("/:{}-{:016x}", space.0, EntryId::ROOT.0)
 }
 
 /// Returns only the entry's name, because the recipient must not learn of the folders above it.

@@ -1,45 +1,97 @@
 //! Team spaces are users that nobody can sign in as, and whose whole drive has members (docs/files/teams.md). This
-//! module creates and finds them, and decides which roles an entry can give. Their quota and deletion work as for any
-//! user (`identity`).
+//! module creates, renames and finds them, decides which roles an entry can give, and keeps a manager in each. Their
+//! quota and deletion work as for any user (`identity`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::space::SpaceTitleRecord;
 use onggi_cluster::metadata::account::{UserRecord, query, space, team};
 use onggi_cluster::metadata::bucket::{self, BucketRecord};
 use onggi_cluster::metadata::key::SystemSpace;
+use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::MemberRole;
-use onggi_cluster::metadata::view::KeyRange;
+use onggi_cluster::metadata::tree::command::TreeChange;
+use onggi_cluster::metadata::view::{KeyRange, MetadataView};
 use onggi_formats::reason::Reason;
+use onggi_formats::text;
 
 use super::{Result, ShareError, ShareService};
 use crate::accounts::user_name;
 use crate::drive::actor::Actor;
 use crate::drive::{bucket_names, name};
-use crate::{CredentialCheck, Error, Principal};
+use crate::{CredentialCheck, Error, Principal, RESOLVE_ATTEMPTS_MAX};
 
 /// The most managers who get mail about one upload. Each mail costs a command.
 const NOTIFIED_MANAGERS_MAX: usize = 20;
 
 impl ShareService {
-    /// Creates a team space. The name must have passed `check_user_name`. The drive is created at its first use.
-    pub async fn create_space(&self, name: &str, quota_bytes: Option<u64>) -> Result<()> {
-        if name::entry_name(name).is_err() {
+    /// Creates a team space, and returns its name as it is stored. The drive is created at its first use.
+    pub async fn create_space(&self, typed: &str, quota_bytes: Option<u64>) -> Result<String> {
+        let name = space_name(typed)?;
+        if is_reserved_in_webdav(&name::folded(&name)) {
             return Err(ShareError::Invalid(
-                Reason::SpaceNameNotFolderName.message("the name of a space must also be valid for a folder"),
+                Reason::SpaceNameNotFolderName.message("WebDAV uses this name for another folder: choose another one"),
             ));
         }
-        let typed = name.to_owned();
-        if self.metadata.read_system(move |view| user_name::exists_in_other_spelling(view, &typed)).await? {
+        let wanted = name.clone();
+        let is_taken = self.metadata.read_system(move |view| {
+            Ok(user_name::exists_in_other_spelling(view, &wanted)? || user_name::find_space(view, &wanted)?.is_some())
+        });
+        if is_taken.await? {
             return Err(Error::Refused(Refusal::UserExists).into());
         }
-        self.metadata.commit_system(SystemChange::CreateSpace { name: name.to_owned(), quota_bytes }).await?;
+        self.metadata.commit_system(SystemChange::CreateSpace { name: name.clone(), quota_bytes }).await?;
         self.has_spaces.clear();
-        Ok(())
+        Ok(name)
+    }
+
+    /// Sets the title of the space that the actor acts for, and returns it as it is stored.
+    pub async fn rename_space(&self, actor: &Actor, typed: &str) -> Result<String> {
+        let space = actor.principal.user;
+        if actor.member.is_some() || !self.is_space(space).await? {
+            return Err(Error::Refused(Refusal::RoleForbids).into());
+        }
+        let text = space_name(typed)?;
+        let key = user_name::key(&text);
+        let wanted = key.clone();
+        let is_taken = self.metadata.read_system(move |view| {
+            Ok(query::users(view)?.iter().any(|user| user.id != space && user_name::key(&user.name) == wanted))
+        });
+        if is_taken.await? {
+            return Err(Error::Refused(Refusal::UserExists).into());
+        }
+        actor.principal.credential_check.repeat_if_stale().await?;
+        let title = SpaceTitleRecord { text: text.clone(), key };
+        self.metadata.commit_system(SystemChange::RenameSpace { space, title }).await?;
+        let user = actor.admin.as_deref().unwrap_or(actor.user_name());
+        tracing::info!(target: "onggi::audit", %user, space = actor.principal.name, title = text, "a space was renamed");
+        Ok(text)
+    }
+
+    /// Returns the titles of those owners that are renamed spaces.
+    pub async fn titles(&self, owners: BTreeSet<UserId>) -> crate::Result<BTreeMap<UserId, String>> {
+        if owners.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let read = self.metadata.read_system(move |view| {
+            let mut titles = BTreeMap::new();
+            for owner in &owners {
+                titles.extend(space::title(view, *owner)?.map(|title| (*owner, title.text)));
+            }
+            Ok(titles)
+        });
+        read.await
+    }
+
+    /// Returns what people call the owner of a drive: the title of a renamed space, and otherwise the name.
+    pub async fn title_of(&self, owner: &Principal) -> crate::Result<String> {
+        let title = self.titles(BTreeSet::from([owner.user])).await?.remove(&owner.user);
+        Ok(title.unwrap_or_else(|| owner.name.clone()))
     }
 
     /// Returns all spaces, in the order of their names.
@@ -147,5 +199,107 @@ impl ShareService {
             Ok(people)
         });
         read.await
+    }
+
+    /// Gives a user or a team a role on an entry, or removes them if `role` is `None`. Only an admin can take the last
+    /// manager from a space.
+    pub(super) async fn change_role(
+        &self,
+        actor: &Actor,
+        folder: EntryId,
+        user: UserId,
+        role: Option<MemberRole>,
+    ) -> crate::Result<()> {
+        if folder == EntryId::ROOT && role != Some(MemberRole::Manager) && actor.admin.is_none() {
+            if self.metadata.level() >= TreeChange::STEP_DOWN_LEVEL {
+                return Box::pin(self.step_down(actor, user, role)).await;
+            }
+            self.successor(actor, user).await?;
+        }
+        match role {
+            Some(role) => self.drive.set_member(actor, folder, user, role).await,
+            None => self.drive.remove_member(actor, folder, user).await,
+        }
+    }
+
+    async fn step_down(&self, actor: &Actor, user: UserId, role: Option<MemberRole>) -> crate::Result<()> {
+        for _ in 0..RESOLVE_ATTEMPTS_MAX {
+            let successor = self.successor(actor, user).await?;
+            match self.drive.change(actor, TreeChange::StepDown { user, role, successor }).await {
+                // The successor has just left, but there may be another one.
+                Err(Error::Refused(Refusal::LastManager)) => {}
+                changed => return changed.map(drop),
+            }
+        }
+        Err(Error::Refused(Refusal::LastManager))
+    }
+
+    /// Returns a manager of the actor's space who would remain without `leaver`, or `None` if the leaver is no manager
+    /// or the actor is an admin. Fails with `LastManager` if no enabled person would manage the space.
+    pub(super) async fn successor(&self, actor: &Actor, leaver: UserId) -> crate::Result<Option<UserId>> {
+        let mut managers = self.drive.members(actor, EntryId::ROOT).await?;
+        managers.retain(|(_, member)| member.role == MemberRole::Manager);
+        if actor.admin.is_some() || managers.iter().all(|(manager, _)| *manager != leaver) {
+            return Ok(None);
+        }
+        let read = self.metadata.read_system(move |view| {
+            for (manager, _) in &managers {
+                if *manager != leaver && has_enabled_person(view, *manager)? {
+                    return Ok(Some(*manager));
+                }
+            }
+            Ok(None)
+        });
+        read.await?.map(Some).ok_or(Error::Refused(Refusal::LastManager))
+    }
+}
+
+/// Returns whether a member is an enabled user, or a team that has one.
+fn has_enabled_person(view: &dyn MetadataView, member: UserId) -> onggi_cluster::Result<bool> {
+    for user in team::members(view, member, usize::MAX)?.into_iter().chain([member]) {
+        if query::user(view, user)?.is_some_and(|user| user.enabled) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns whether WebDAV may give this name to the folder of another owner's shares.
+fn is_reserved_in_webdav(folded: &str) -> bool {
+    folded.ends_with(" (shared)") || folded.strip_prefix("user ").is_some_and(|number| number.parse::<u64>().is_ok())
+}
+
+/// Validates the name or the title of a space, and returns it in Unicode NFC and with single, ordinary spaces.
+fn space_name(typed: &str) -> Result<String> {
+    let spaced = text::plain(typed).split_whitespace().collect::<Vec<&str>>().join(" ");
+    let name = name::normalize_part(&spaced).name;
+    let reorders_text = |c: char| matches!(c, '\u{61c}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !(1..=USER_NAME_CHARACTERS).contains(&name.chars().count()) || name.contains(reorders_text) {
+        let rule = format!(
+            "the name of a space must have 1 to {USER_NAME_CHARACTERS} characters, and none that change the direction \
+             of text"
+        );
+        return Err(ShareError::Invalid(Reason::InvalidSpaceName { max: USER_NAME_CHARACTERS }.message(rule)));
+    }
+    if name::entry_name(&name).is_err() {
+        return Err(ShareError::Invalid(
+            Reason::SpaceNameNotFolderName.message("the name of a space must also be valid for a folder"),
+        ));
+    }
+    Ok(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::space_name;
+
+    #[test]
+    fn the_name_of_a_space_is_one_visible_line() {
+        for (typed, stored) in [(" Sales\u{a0} Team\n", "Sales Team"), ("R&D", "R&D"), ("\u{1100}\u{1161}", "가")] {
+            assert_eq!(space_name(typed).unwrap(), stored);
+        }
+        for bad in ["", "\u{200b}", "a/b", "..", "a\u{1b}", "\u{202e}a", &"a".repeat(65)] {
+            assert!(space_name(bad).is_err(), "{bad:?}");
+        }
     }
 }

@@ -43,7 +43,7 @@ impl ShareService {
         self.metadata.commit_system(SystemChange::ChangeTeam(note)).await?;
         let should_notify = self.mail.has_server()
             && self.drive.members(actor, folder).await?.iter().all(|(grantee, _)| *grantee != team.id);
-        self.drive.set_member(actor, folder, team.id, role).await?;
+        self.change_role(actor, folder, team.id, Some(role)).await?;
         audit(actor, "add a team", &team.name, folder, Some(role));
         if should_notify {
             self.notify_team(actor, folder, team.id).await;
@@ -58,10 +58,10 @@ impl ShareService {
     pub async fn remove_team(&self, actor: &Actor, at: At, name: &str) -> Result<()> {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
-        let removal = self.drive.remove_member(actor, folder, team.id);
+        let removal = self.change_role(actor, folder, team.id, None);
         if folder == EntryId::ROOT {
-            // Fails unless the actor may change the members.
-            self.drive.members(actor, folder).await?;
+            // Fails unless the actor may change the members, and the space keeps a manager.
+            self.successor(actor, team.id).await?;
             departure::around_removal(&self.metadata, &actor.principal, team.id, removal).await?;
         } else {
             removal.await?;

@@ -226,7 +226,7 @@ impl DavRequest<'_> {
     }
 
     async fn is_list_met(&self, list: &IfList<'_>, subject: &TreePath) -> Result<bool> {
-        let parse = |uri: Uri| DavResource::parse(uri.path(), &self.mounts.user.principal.name);
+        let parse = |uri: Uri| self.parse_address(uri.path());
         let target = match list.address.map(|address| address.parse().map(parse)) {
             None => Some((self.clone(), subject.clone())),
             Some(Ok(Ok(DavResource::Entry { path, .. }))) => self.resolve(path).await?,

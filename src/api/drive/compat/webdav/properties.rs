@@ -11,12 +11,13 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
+use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::dav::{DavLock, DavProperty, DavRecord};
 use onggi_cluster::metadata::tree::{EntryKind, MemberRole, RevisionRecord, TreePath};
 use onggi_formats::http::timestamp::{http_date, parse_http_date};
 use onggi_formats::percent::segment;
 use onggi_services::Error;
-use onggi_services::drive::activity::{STAR, has_star};
+use onggi_services::drive::activity::{STAR, has_star_of};
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::ChildrenPages;
 use onggi_services::drive::thumbnails::ThumbnailSupport;
@@ -27,7 +28,7 @@ use crate::compat::webdav::document::{DAV, Node};
 use crate::compat::webdav::locks::{self, ChangeKind};
 use crate::compat::webdav::mounts::{EntryHome, VirtualFolder};
 use crate::compat::webdav::shares::{BY_LINK, WITH_TEAM, WITH_USER};
-use crate::compat::webdav::{ATTEMPTS_MAX, DavRequest, XML, forbidden, overloaded, upload};
+use crate::compat::webdav::{ATTEMPTS_MAX, DavRequest, XML, overloaded, upload};
 use crate::error::{DriveError, Result};
 use crate::{file_metadata, request, text_form};
 
@@ -264,9 +265,13 @@ fn streamed(mut parts: Vec<Texts>) -> Response {
 }
 
 /// Returns whether a property is computed, so that clients cannot store it. The favourite flag is stored, and is the
-/// web page's star. It belongs to the owner: members neither see nor set it.
+/// web page's star. In a share, it is computed from the member's own star.
 fn is_computed((space, name): &Name, home: &EntryHome) -> bool {
     COMPUTED.contains(&space.as_str()) && ((space.as_str(), name.as_str()) != STAR || !matches!(home, EntryHome::Own))
+}
+
+fn is_star((space, name): &Name) -> bool {
+    (space.as_str(), name.as_str()) == STAR
 }
 
 fn name_of(node: &Node) -> Name {
@@ -294,9 +299,15 @@ pub async fn patch(request: &DavRequest<'_>, base: &str, path: TreePath, body: B
     }
     let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
     let home = request.home();
-    // The apps treat any 207 as success, and would show a star that is not stored.
-    if request.mount.is_some() && matches!(&names[..], [(space, name)] if (space.as_str(), name.as_str()) == STAR) {
-        return Err(forbidden("only your own files can be favourites, not what others share with you"));
+    if request.mount.is_some()
+        && let [name] = &names[..]
+        && is_star(name)
+    {
+        let is_starred =
+            changes.last().is_some_and(|(node, is_set)| *is_set && ["1", "true"].contains(&node.content().trim()));
+        request.drive.star(&request.actor, At::Entry(entry.record.id), is_starred).await?;
+        let done = propstat(&element(name, ""), "200 OK");
+        return Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &home, &entry), &done)).into()));
     }
     let can_set_date = head(&entry).is_some() && request.drive.can_set_modified();
     let date_ms =
@@ -450,12 +461,13 @@ impl PropfindRenderer {
     }
 
     fn wants_stored(&self, home: &EntryHome) -> bool {
-        self.names.as_ref().is_none_or(|names| names.iter().any(|name| !is_computed(name, home)))
+        self.names.as_ref().is_none_or(|names| names.iter().any(|name| !is_computed(name, home) || is_star(name)))
     }
 
     pub fn render(&self, entry: &Entry, home: &EntryHome, stored: &DavRecord) -> String {
+        let is_starred_share = matches!(home, EntryHome::Shared(_)) && has_star_of(Some(self.user), stored);
         let content = |property: &DavProperty| match (property.namespace.as_str(), property.name.as_str()) {
-            STAR => u8::from(has_star(stored)).to_string(),
+            STAR => u8::from(has_star_of(None, stored)).to_string(),
             // Explorer prefers its own property, which a later upload by another program does not update.
             WINDOWS_DATE if head(entry).is_some() => http_date(modified_ms(entry)),
             _ => property.content.clone(),
@@ -470,6 +482,9 @@ impl PropfindRenderer {
             computed.chain(stored.iter().map(|(name, _)| name.clone())).collect()
         };
         let stored_value = |name: &Name| {
+            if is_starred_share && is_star(name) {
+                return Some("1".to_owned());
+            }
             stored.iter().find(|(stored_name, _)| stored_name == name).map(|(_, content)| content.clone())
         };
         let mut found = String::new();

@@ -23,7 +23,7 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use crate::compat::webdav::below::{self, SEARCHED_MAX, WalkRoot};
-use crate::compat::webdav::mounts::{EntryHome, ResolvedPath};
+use crate::compat::webdav::mounts::ResolvedPath;
 use crate::compat::webdav::properties::{self, BEGIN, END, PropfindRenderer};
 use crate::compat::webdav::query::{Field, Query, Value};
 use crate::compat::webdav::{DavRequest, DavResource};
@@ -114,16 +114,17 @@ async fn find(request: &DavRequest<'_>, query: &Query, scope: &Scope) -> Result<
         for (index, root) in scope.roots.iter().enumerate() {
             let Some(entry) = root.home.entry_of(id) else { continue };
             for (entry, stored) in request.drive.entries_with_dav(&root.actor, vec![entry]).await? {
-                matches.add_if_match(index, &entry, has_star(&stored));
+                matches.add_if_match(index, &entry, has_star(&root.actor, &stored));
             }
         }
     } else if query.condition.required_value(Field::IsFavourite) == Some(1) {
-        // Only the user's own drive has stars, and it comes first in `roots`.
-        let mut next = scope.roots.first().filter(|root| matches!(root.home, EntryHome::Own)).map(|_| EntryId(0));
-        while let Some(from) = next {
-            let (starred, after) = request.drive.starred(request.mounts.user, from, ENTRIES_PER_PAGE).await?;
-            starred.iter().for_each(|entry| matches.add_if_match(0, entry, true));
-            next = after;
+        for (index, root) in scope.roots.iter().enumerate() {
+            let mut next = Some(EntryId(0));
+            while let Some(from) = next {
+                let (starred, after) = request.drive.starred(&root.actor, from, ENTRIES_PER_PAGE).await?;
+                starred.iter().for_each(|entry| matches.add_if_match(index, entry, true));
+                next = after;
+            }
         }
     } else if entries > SEARCHED_MAX && query.depth > 1 {
         return Err(too_many(format!("a search can examine {SEARCHED_MAX} entries: search a folder with fewer")));
@@ -155,8 +156,7 @@ impl Scope {
     }
 
     async fn resolve_address(request: &DavRequest<'_>, address: &str) -> Result<Self> {
-        let DavResource::Entry { base, path } = DavResource::parse(address, &request.mounts.user.principal.name)?
-        else {
+        let DavResource::Entry { base, path } = request.parse_address(address)? else {
             return Err(DriveError::invalid("only files and folders can be searched"));
         };
         let is_root = path.is_empty();
@@ -188,7 +188,7 @@ impl Matches<'_> {
         let with_dav = query.condition.reads(Field::IsFavourite)
             || query.order.iter().any(|(field, _)| *field == Field::IsFavourite);
         for (index, root) in scope.roots.iter().enumerate() {
-            let is_starred = with_dav && has_star(&drive.dav(&root.actor, root.entry.record.id).await?);
+            let is_starred = with_dav && has_star(&root.actor, &drive.dav(&root.actor, root.entry.record.id).await?);
             self.add_if_match(index, &root.entry, is_starred);
             if query.depth == 0 {
                 continue;
@@ -196,7 +196,9 @@ impl Matches<'_> {
             let mut pages = root.pages(drive, query.depth > 1, with_dav);
             while let Some(page) = pages.try_next().await? {
                 for batch in page.chunks(ENTRIES_PER_PAGE) {
-                    batch.iter().for_each(|(entry, stored)| self.add_if_match(index, entry, has_star(stored)));
+                    batch
+                        .iter()
+                        .for_each(|(entry, stored)| self.add_if_match(index, entry, has_star(&root.actor, stored)));
                     if Instant::now() > deadline {
                         return Err(too_many("the search takes too long: search a smaller folder".to_owned()));
                     }
@@ -255,7 +257,7 @@ fn value(field: Field, root: &WalkRoot, entry: &Entry, path: &str, is_starred: b
         Field::Uploaded => head.map_or(entry.record.created_ms, |head| head.modified_ms) / 1000,
         Field::Bytes => head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes),
         Field::FileId => root.home.file_id(entry),
-        Field::IsFavourite => u64::from(is_starred && matches!(root.home, EntryHome::Own)),
+        Field::IsFavourite => u64::from(is_starred),
         Field::IsFolder => u64::from(head.is_none()),
     })
 }
