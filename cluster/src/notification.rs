@@ -53,6 +53,12 @@ pub trait NotificationLink: Send + Sync + 'static {
         target: Arc<NotificationTargetRecord>,
         event: Event,
     ) -> BoxFuture<'static, Result<(), DeliveryError>>;
+
+    /// Sends a page of events to a broker. The result has an event only if it also has the earlier events of its key.
+    fn publish(&self, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> BoxFuture<'_, PageResult>;
+
+    /// Is called about once a second.
+    fn close_idle_connections(&self) {}
 }
 
 /// Why a target did not accept an event, in words for operators, and what this means for other events.
@@ -110,10 +116,11 @@ struct TargetPause {
 type EventQueueId = (UserId, String, OwnerKey);
 
 /// Result of sending a page of events.
-struct PageResult {
-    clocks: Vec<u64>,
+pub struct PageResult {
+    /// The clocks of the events that were accepted.
+    pub clocks: Vec<u64>,
     /// Why some events were not accepted. Empty if all were.
-    problem: String,
+    pub problem: String,
 }
 
 impl NotificationSender {
@@ -151,6 +158,7 @@ impl NotificationSender {
                     Err(error) => tracing::debug!(%error, "could not read which users have notification rules"),
                 }
             }
+            self.link.close_idle_connections();
             tasks.retain(|_, task| !task.is_finished());
             for queue in self.find_waiting_queues(&users).await {
                 let begin = || {
@@ -186,7 +194,13 @@ impl NotificationSender {
                 Err(error) => tracing::debug!(%error, user = user.0, "could not read which events are waiting"),
             }
         }
-        *self.status.lock() = status;
+        let before = std::mem::replace(&mut *self.status.lock(), status);
+        if status.dropped.leading_zeros() < before.dropped.leading_zeros() {
+            tracing::warn!(
+                total = status.dropped,
+                "events were dropped because too many were waiting; see `onggi admin notification-target list`"
+            );
+        }
         queues
     }
 
@@ -201,10 +215,18 @@ impl NotificationSender {
     async fn try_drain_queue(&self, queue: &EventQueueId) -> Result<()> {
         let mut pause = PAUSE_MIN;
         let mut known_problem = String::new();
+        let mut first_clock = 0;
         while self.metadata.leads(queue.2) {
-            let Some(result) = self.send_page(queue).await? else { break };
+            let Some(result) = self.send_page(queue, &mut first_clock).await? else { break };
             let is_stuck = result.clocks.is_empty();
             let problem = result.problem.clone();
+            if known_problem.is_empty() && !problem.is_empty() {
+                tracing::warn!(
+                    name = queue.1,
+                    why = problem,
+                    "a notification target does not accept events; they wait"
+                );
+            }
             if !is_stuck || problem != known_problem {
                 self.commit_page_result(queue, result).await?;
             }
@@ -219,15 +241,23 @@ impl NotificationSender {
         Ok(())
     }
 
-    /// Sends the next page of a queue. Returns `None` if no events are waiting.
-    async fn send_page(&self, (user, target, owner): &EventQueueId) -> Result<Option<PageResult>> {
+    /// Sends the page of a queue that begins at `first_clock`. Returns `None` if no events are waiting.
+    async fn send_page(
+        &self,
+        (user, target, owner): &EventQueueId,
+        first_clock: &mut u64,
+    ) -> Result<Option<PageResult>> {
         let user = *user;
         let owner = *owner;
         let name = target.clone();
-        let read = move |view: &dyn MetadataView| notification::query::events(view, owner, &name, PAGE);
+        let from = *first_clock;
+        let read = move |view: &dyn MetadataView| notification::query::events_from(view, owner, &name, from, PAGE);
         let events = self.metadata.read(Route::Owner(owner), read).await?;
-        if events.is_empty() {
-            return Ok(None);
+        let Some((oldest, _)) = events.first() else { return Ok(None) };
+        let is_broker = notification::is_broker_id(target);
+        if is_broker {
+            // In a long queue, a scan from the start would have to skip millions of deleted rows.
+            *first_clock = *oldest;
         }
         // Read the target after its events: it is recorded before a rule can refer to it, so if it is missing, it was
         // removed.
@@ -238,7 +268,9 @@ impl NotificationSender {
             return Ok(Some(PageResult { clocks, problem: String::new() }));
         };
         let events = events.into_iter().map(|(clock, record)| Event { user, clock, record });
-        Ok(Some(self.send(Arc::new(target), events.collect()).await))
+        let events: Vec<Event> = events.collect();
+        let target = Arc::new(target);
+        Ok(Some(if is_broker { self.link.publish(target, events).await } else { self.send(target, events).await }))
     }
 
     async fn send(&self, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> PageResult {

@@ -86,7 +86,7 @@ enum Noun {
     /// Manage tiers: where the objects of each storage class lie
     #[command(subcommand)]
     Tier(tier::TierCommand),
-    /// Manage the webhooks that receive bucket notifications
+    /// Manage the webhooks and brokers that receive bucket notifications
     #[command(subcommand)]
     NotificationTarget(notification_target::NotificationTargetCommand),
     /// Invite people, set their mail addresses, and check that mail is sent

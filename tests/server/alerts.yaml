@@ -135,6 +135,25 @@ tests:
           - exp_labels: { severity: ticket, instance: n1, node: 1 }
             exp_annotations: { summary: "disk 1 is slow or hangs, and is avoided: check the disk and its cable" }
 
+  - name: a broker is away until its queue is full, and comes back
+    interval: 1m
+    input_series:
+      - { series: 'onggi_notifications_waiting{instance="n1"}', values: "50x20 20000x30 0x70" }
+      - { series: 'onggi_notifications_dropped{instance="n1"}', values: "0x45 7x76" }
+    alert_rule_test:
+      - { eval_time: 25m, alertname: OnggiEventsStuck }
+      - { eval_time: 40m, alertname: OnggiEventsDropped }
+      - eval_time: 40m
+        alertname: OnggiEventsStuck
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1 }
+            exp_annotations: { summary: "events are piling up: `onggi admin notification-target list` says why" }
+      - eval_time: 50m
+        alertname: OnggiEventsDropped
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1 }
+            exp_annotations: { summary: "a queue of events is full and drops events: `onggi admin notification-target list` says why" }
+      - { eval_time: 115m, alertname: OnggiEventsDropped }
   - name: the mail server is down for ten minutes, and then for half an hour
     interval: 1m
     input_series:

@@ -227,6 +227,9 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             draft.put(SystemSpace.notification_target(&target.name), target);
             Ok(Outcome::Done)
         }
+        SystemChange::SetBrokerTarget { id, url, sealed_options } => {
+            notification::apply::set_broker_target(draft, id, url, sealed_options)
+        }
         SystemChange::RemoveNotificationTarget { name } => notification::apply::remove_target(draft, name),
         SystemChange::MarkNotified { user } => {
             draft.put_mark(SystemSpace.notified_user(*user));

@@ -15,6 +15,10 @@ use crate::object::{ETag, ObjectHeaders, StorageClass};
 
 const NAME_BYTES_MAX: usize = limits::NOTIFICATION_TARGET_NAME_BYTES;
 
+const WEBHOOK: &str = "webhook";
+/// The kinds of targets besides webhooks, as they are written at the end of an ARN.
+pub const BROKER_KINDS: [&str; 5] = ["amqp", "kafka", "mqtt", "nats", "redis"];
+
 /// The events of reads. They are not recorded: the node that served the read sends them.
 pub const OBJECT_GET: &str = "s3:ObjectAccessed:Get";
 pub const OBJECT_HEAD: &str = "s3:ObjectAccessed:Head";
@@ -99,15 +103,14 @@ impl NotificationRecord {
 }
 
 impl NotificationRule {
-    /// Returns NAME if the ARN has the form `arn:minio:sqs:REGION:NAME:webhook`. REGION may be empty.
+    /// Returns the id of the target if the ARN has the form `arn:minio:sqs:REGION:NAME:KIND`. REGION may be empty.
     pub fn target(&self) -> Option<&str> {
-        let parts: Vec<&str> = self.arn.split(':').collect();
-        match parts[..] {
-            ["arn", "minio", "sqs", region, name, "webhook"] => {
-                Some(name).filter(|name| is_target_name(name) && (region.is_empty() || is_target_name(region)))
-            }
-            _ => None,
+        let (region, id) = self.arn.strip_prefix("arn:minio:sqs:")?.split_once(':')?;
+        let (name, kind) = id.split_once(':')?;
+        if !is_target_name(name) || !(region.is_empty() || is_target_name(region)) {
+            return None;
         }
+        if kind == WEBHOOK { Some(name) } else { BROKER_KINDS.contains(&kind).then_some(id) }
     }
 
     pub fn matches(&self, kind: EventKind, key: &str) -> bool {
@@ -151,16 +154,31 @@ pub fn is_target_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
+/// Returns the name and the kind of a target. The id of a webhook is its name, and that of a broker is `NAME:KIND`.
+pub fn split_target_id(id: &str) -> (&str, &str) {
+    id.split_once(':').unwrap_or((id, WEBHOOK))
+}
+
+pub fn is_broker_id(id: &str) -> bool {
+    id.contains(':')
+}
+
+pub fn target_arn(id: &str) -> String {
+    let (name, kind) = split_target_id(id);
+    format!("arn:minio:sqs::{name}:{kind}")
+}
+
 // Records of notifications: targets, rules, and events that were not delivered yet (docs/s3/notifications.md).
 
 /// A target that an operator added.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("notification target record")]
 pub struct NotificationTargetRecord {
+    /// The id of the target (`split_target_id`).
     pub name: String,
     pub url: String,
     /// The token that identifies the cluster to the target, sealed under the master key. Without a token, it is empty
-    /// or a sealed empty text.
+    /// or a sealed empty text. For a broker, it holds all options.
     pub sealed_token: Bytes,
 }
 
@@ -373,8 +391,10 @@ mod tests {
             |arn: &str| NotificationRule { arn: arn.to_owned(), ..rule(&[], "", "") }.target().map(str::to_owned);
         assert_eq!(target("arn:minio:sqs::my-hook_1:webhook").as_deref(), Some("my-hook_1"));
         assert_eq!(target("arn:minio:sqs:us-east-1:1:webhook").as_deref(), Some("1"));
+        assert_eq!(target("arn:minio:sqs:us-east-1:1:kafka").as_deref(), Some("1:kafka"));
         for other in [
-            "arn:minio:sqs::1:kafka",
+            "arn:minio:sqs::1:nsq",
+            "arn:minio:sqs::1:kafka:webhook",
             "arn:aws:sqs::1:webhook",
             "arn:minio:sqs:::webhook",
             "arn:minio:sqs::a b:webhook",

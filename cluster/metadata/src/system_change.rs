@@ -217,6 +217,10 @@ pub enum SystemChange {
     #[tag(60, level = 1)]
     #[effects(regions = Local)]
     SetNotificationTarget { target: NotificationTargetRecord },
+    /// Like `SetNotificationTarget`, for a broker.
+    #[tag(187, level = 4)]
+    #[effects(regions = Local)]
+    SetBrokerTarget { id: String, url: String, sealed_options: bytes::Bytes },
     #[tag(61, level = 1)]
     #[effects(regions = Local)]
     RemoveNotificationTarget { name: String },

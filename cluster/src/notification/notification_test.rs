@@ -52,6 +52,10 @@ impl NotificationLink for Receivers {
         };
         async { told }.boxed()
     }
+
+    fn publish(&self, _: Arc<NotificationTargetRecord>, _: Vec<Event>) -> BoxFuture<'_, PageResult> {
+        panic!("these tests have no broker")
+    }
 }
 
 impl Receivers {

@@ -162,6 +162,14 @@ groups:
         expr: max by (class) (onggi_tier_stalled_seconds) > 3600 or max by (class) (onggi_tier_deletes_refused) > 0
         labels: { severity: ticket }
         annotations: { summary: "the tier of {{ $labels.class }} has moved nothing for an hour, or refuses deletes" }
+      - alert: OnggiEventsStuck
+        expr: min_over_time(onggi_notifications_waiting[15m]) > 10000
+        labels: { severity: ticket }
+        annotations: { summary: "events are piling up: `onggi admin notification-target list` says why" }
+      - alert: OnggiEventsDropped
+        expr: delta(onggi_notifications_dropped[1h]) > 0
+        labels: { severity: ticket }
+        annotations: { summary: "a queue of events is full and drops events: `onggi admin notification-target list` says why" }
       - alert: OnggiJobFailed
         expr: increase(onggi_job_failures_total[1h]) > 0
         labels: { severity: ticket }

@@ -1,4 +1,4 @@
-//! Setup: one document that declares users, teams, keys, webhooks, remotes and buckets (docs/cookbook/setup-file.md).
+//! Setup: one document that declares users, teams, keys, webhooks, brokers, remotes and buckets (docs/cookbook/setup-file.md).
 //! Each start applies it, and so does `POST /setup`.
 //! Owns: where the document and the values that it refers to come from.
 //! Invariant: a request brings those values along, so that no caller can read the server's files or variables.
@@ -43,7 +43,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(crate) fn subject() -> Subject {
     Subject {
         name: "Setup",
-        description: "A setup document declares users, teams, keys, webhooks and buckets.",
+        description: "A setup document declares users, teams, keys, webhooks, brokers and buckets.",
         routes: vec![routes!(apply_setup)],
     }
 }

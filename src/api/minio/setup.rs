@@ -1,11 +1,12 @@
-//! What MinIO's environment declares and each start applies: root's key, buckets, webhooks and the named key.
+//! What MinIO's environment declares and each start applies: root's key, buckets, notification targets and the named key.
 //!
 //! Invariant: every step can be repeated, so the next start completes an interrupted start.
 
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use onggi_cluster::client::bucket_steps;
+use onggi_brokers::Broker;
+use onggi_cluster::client::{NeedsUpgrade, bucket_steps};
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, MANAGED_POLICY};
 use onggi_cluster::metadata::bucket::BucketSetting;
@@ -14,6 +15,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_minio_data::{Iam, MinioData, Secrets};
 use onggi_services::accounts::earlier_rights::{DisabledGroup, WithheldRights};
 use onggi_services::accounts::identity::{NewIamUser, ROOT_KEY};
+use onggi_services::buckets::notifications::broker_id;
 use onggi_services::dialect::MinioStart;
 use onggi_services::{BucketName, CredentialCheck, Error, KeyPair, Principal, Secret, Services};
 use serde_json::json;
@@ -30,6 +32,7 @@ pub struct Setup {
     pub root: KeyPair,
     pub buckets: Vec<NewBucket>,
     pub webhooks: Vec<Webhook>,
+    pub brokers: Vec<NamedBroker>,
     pub named_key: Option<String>,
     pub has_public_metrics: bool,
     /// Whether other machines can connect without TLS.
@@ -52,6 +55,35 @@ pub struct Webhook {
     pub name: String,
     pub url: String,
     pub token: Option<Secret>,
+}
+
+#[derive(PartialEq)]
+pub struct NamedBroker {
+    pub name: String,
+    pub broker: Broker,
+}
+
+impl NamedBroker {
+    pub fn id(&self) -> String {
+        broker_id(&self.name, &self.broker)
+    }
+
+    async fn add(&self, services: &Services) -> Result<()> {
+        if services.notifications.has_broker(&self.name, &self.broker).await? {
+            return Ok(());
+        }
+        match services.notifications.set_broker(&self.name, &self.broker).await {
+            // An upgrade of one machine at a time could not go on if this start waited for its end.
+            Err(Error::Cluster(cause)) if NeedsUpgrade::is_cause_of(&cause) => {
+                tracing::warn!(
+                    id = self.id(),
+                    "this broker is added by the next start after all machines are upgraded"
+                );
+                Ok(())
+            }
+            added => Ok(added?),
+        }
+    }
 }
 
 pub struct NewBucket {
@@ -169,10 +201,13 @@ impl Setup {
             );
         }
         self.hosts.iter().try_for_each(Hosts::note_start)?;
-        // Webhooks are set before the takeover, because the notification rules of its buckets name them.
+        // Targets are set before the takeover, because the notification rules of its buckets name them.
         for Webhook { name, url, token } in &self.webhooks {
             let set = services.notifications.set_target(name.clone(), url.clone(), token.as_ref());
             set.await.with_context(|| format!("add webhook {name}"))?;
+        }
+        for broker in &self.brokers {
+            broker.add(services).await.with_context(|| format!("add broker {}", broker.id()))?;
         }
         if let Some(takeover) = &self.takeover {
             // MinIO's buckets are imported first. If a bucket that is declared here were created earlier, it would lack

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a directory that MinIO wrote is never served as an empty store.
 
+mod brokers;
 mod config_file;
 mod environment;
 mod external;

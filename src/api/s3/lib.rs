@@ -9,6 +9,7 @@
 pub mod api;
 pub mod auth;
 pub mod authorize;
+mod brokers;
 pub mod bucket;
 pub mod checksum;
 pub mod condition_keys;

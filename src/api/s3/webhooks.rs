@@ -1,28 +1,33 @@
 //! Webhooks: delivers events as HTTP requests to the targets that operators configured (docs/s3/notifications.md).
 //!
 //! This module checks which addresses are allowed, and decides which responses count as delivered. The notification
-//! sender chooses the events and retries them.
+//! sender chooses the events and retries them. The events of targets that are brokers are passed on to `brokers`.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
 use http_body_util::Full;
-use onggi_cluster::metadata::notification::NotificationTargetRecord;
-use onggi_cluster::notification::{DeliveryError, Event, NotificationLink};
+use onggi_brokers::{Broker, Message, Receipt};
+use onggi_cluster::metadata::notification::{NotificationTargetRecord, is_broker_id};
+use onggi_cluster::notification::{DeliveryError, Event, NotificationLink, PageResult};
 use onggi_cluster::{Error, ErrorKind, Result};
+use onggi_formats::text;
 use onggi_outbound::client::{ClientBuilder, Dialer, HttpClient};
 use onggi_outbound::root_cause;
 use onggi_region_api::Endpoints;
 use onggi_services::buckets::notifications::NotificationService;
 use onggi_services::buckets::read_events::{ReadEvent, ReadEventTransport};
+use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::brokers::Brokers;
 use crate::dialect;
 use crate::event_message::{bucket_event, build_message, event_message};
 
@@ -31,10 +36,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which an idle connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The HTTP client that delivers events. It is cheap to clone.
+/// The client that delivers events. It is cheap to clone.
 #[derive(Clone)]
 pub struct Webhooks {
     http: HttpClient<Full<Bytes>>,
+    brokers: Arc<Brokers>,
     endpoints: Endpoints,
     notifications: NotificationService,
     /// Region of the S3 API, which is part of an event.
@@ -42,9 +48,17 @@ pub struct Webhooks {
 }
 
 impl Webhooks {
-    pub fn new(endpoints: Endpoints, notifications: NotificationService, region: String) -> anyhow::Result<Self> {
-        let http = guarded_client(endpoints.clone())?;
-        Ok(Self { http, endpoints, notifications, region })
+    /// `authority` is a PEM file, whose certificates are trusted besides the system's.
+    pub fn new(
+        endpoints: Endpoints,
+        authority: Option<&Path>,
+        notifications: NotificationService,
+        region: String,
+    ) -> anyhow::Result<Self> {
+        let pem = authority.map(text::read_pem_file).transpose().context("cannot read `notifications.ca`")?;
+        let http = guarded_client(endpoints.clone(), pem.as_deref())?;
+        let brokers = Arc::new(Brokers::new(endpoints.clone(), notifications.clone(), pem.unwrap_or_default()));
+        Ok(Self { http, brokers, endpoints, notifications, region })
     }
 
     /// Checks that the address of a target is allowed. A name that does not resolve is accepted, because it may do so
@@ -53,6 +67,37 @@ impl Webhooks {
         match self.endpoints.resolve_host_port(url, &host_port_of(&parse(url)?)?).await {
             Err(error) if error.kind() == ErrorKind::Conflict => Err(error),
             _ => Ok(()),
+        }
+    }
+
+    /// Like `check`, for each host of a broker. It does not connect, because a broker may be down when it is added.
+    pub async fn check_broker(&self, broker: &Broker) -> Result<()> {
+        for address in broker.addresses() {
+            if let Err(error) = self.endpoints.resolve_host_port(address, address).await
+                && error.kind() == ErrorKind::Conflict
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    fn message(&self, event: &Event) -> Value {
+        if self.notifications.has_minio_events() {
+            dialect::events::message(&bucket_event(event), event.clock, &self.region)
+        } else {
+            event_message(event, &self.region)
+        }
+    }
+
+    fn read_message(&self, read: &ReadEvent) -> Value {
+        // A read has no entry in the Raft log, so its sequencer is the clock value that a change at the same time would
+        // have.
+        let sequencer = read.event.time_ms << 16;
+        if self.notifications.has_minio_events() {
+            dialect::events::message(&read.event, sequencer, &self.region)
+        } else {
+            build_message(&read.event, &read.rule, sequencer, &self.region)
         }
     }
 
@@ -122,35 +167,52 @@ impl NotificationLink for Webhooks {
         event: Event,
     ) -> BoxFuture<'static, Result<(), DeliveryError>> {
         let webhooks = self.clone();
-        let message = if self.notifications.has_minio_events() {
-            dialect::events::message(&bucket_event(&event), event.clock, &self.region).to_string()
-        } else {
-            event_message(&event, &self.region).to_string()
-        };
+        let message = self.message(&event).to_string();
         async move { webhooks.deliver(&target, message).await }.boxed()
+    }
+
+    fn publish(&self, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> BoxFuture<'_, PageResult> {
+        let messages: Vec<Message> = events.iter().map(|event| Message::new(self.message(event))).collect();
+        Box::pin(async move {
+            let Receipt { is_confirmed, problem } = self.brokers.publish(&target, &messages).await;
+            let confirmed = events.iter().zip(is_confirmed).filter(|(_, is_confirmed)| *is_confirmed);
+            PageResult {
+                clocks: confirmed.map(|(event, _)| event.clock).collect(),
+                problem: problem.unwrap_or_default(),
+            }
+        })
+    }
+
+    fn close_idle_connections(&self) {
+        self.brokers.close_idle_connections();
     }
 }
 
 impl ReadEventTransport for Webhooks {
-    fn send_read<'a>(
+    fn send_reads<'a>(
         &'a self,
         target: &'a NotificationTargetRecord,
-        read: &'a ReadEvent,
-    ) -> BoxFuture<'a, Result<(), DeliveryError>> {
-        // A read has no entry in the Raft log, so its sequencer is the clock value that a change at the same time would
-        // have.
-        let sequencer = read.event.time_ms << 16;
-        let message = if self.notifications.has_minio_events() {
-            dialect::events::message(&read.event, sequencer, &self.region)
-        } else {
-            build_message(&read.event, &read.rule, sequencer, &self.region)
-        };
-        self.deliver(target, message.to_string()).boxed()
+        reads: &'a [ReadEvent],
+    ) -> BoxFuture<'a, Vec<Result<(), DeliveryError>>> {
+        let messages = reads.iter().map(|read| self.read_message(read));
+        if !is_broker_id(&target.name) {
+            return join_all(messages.map(|message| self.deliver(target, message.to_string()))).boxed();
+        }
+        let messages: Vec<Message> = messages.map(Message::new).collect();
+        Box::pin(async move {
+            let Receipt { is_confirmed, problem } = self.brokers.publish(target, &messages).await;
+            let error = DeliveryError::Unavailable { reason: problem.unwrap_or_default(), retry_after: None };
+            is_confirmed
+                .into_iter()
+                .map(|is_confirmed| if is_confirmed { Ok(()) } else { Err(error.clone()) })
+                .collect()
+        })
     }
 }
 
-fn guarded_client(endpoints: Endpoints) -> anyhow::Result<HttpClient<Full<Bytes>>> {
+fn guarded_client(endpoints: Endpoints, authority_pem: Option<&str>) -> anyhow::Result<HttpClient<Full<Bytes>>> {
     ClientBuilder::new(Dialer::Guarded(Arc::new(endpoints)))
+        .trust_pem(authority_pem)
         .allow_plain_http()
         .setup_timeout(RESPONSE_TIMEOUT)
         .idle_timeout(IDLE_MAX)
@@ -186,7 +248,7 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/", silent.local_addr().unwrap());
         let endpoints = Endpoints::new(&["127.0.0.0/8".parse().unwrap()], "notifications.allowed_networks");
-        let error = guarded_client(endpoints).unwrap().get(url.parse().unwrap()).await.unwrap_err();
+        let error = guarded_client(endpoints, None).unwrap().get(url.parse().unwrap()).await.unwrap_err();
         assert!(error.source().unwrap().is::<Elapsed>());
     }
 
@@ -195,7 +257,8 @@ mod tests {
         let target = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", target.local_addr().unwrap());
         let endpoints = Endpoints::new(&[], "notifications.allowed_networks");
-        let response = timeout(RESPONSE_TIMEOUT, guarded_client(endpoints).unwrap().get(url.parse().unwrap())).await;
+        let response =
+            timeout(RESPONSE_TIMEOUT, guarded_client(endpoints, None).unwrap().get(url.parse().unwrap())).await;
         assert!(root_cause(&response.unwrap().unwrap_err()).contains("`notifications.allowed_networks`"));
     }
 

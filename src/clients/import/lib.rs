@@ -373,7 +373,7 @@ impl Import<'_> {
                 continue;
             }
             let is_taken = match setting {
-                // A takeover has configured MinIO's webhooks under their original names.
+                // A takeover has configured MinIO's targets under their original names.
                 "notification" => self.report.is_observed() && self.copy_setting(bucket, setting).await.is_ok(),
                 _ => setting == "lifecycle" && takes_rules,
             };

@@ -1,6 +1,8 @@
 //! Settings of connections to notification targets. The targets themselves are managed with `onggi admin
 //! notification-target`.
 
+use std::path::PathBuf;
+
 use ipnet::IpNet;
 
 use crate::section::section;
@@ -12,5 +14,7 @@ section! {
         /// except loopback, link-local and multicast addresses and the metadata services of clouds. These are only
         /// allowed if a network in this list contains them.
         allowed_networks: Vec<IpNet> = Vec::new();
+        /// PEM file with a certificate authority to trust besides the system's.
+        ca: Option<PathBuf> = None;
     }
 }

@@ -50,7 +50,7 @@ pub fn has_certificate(pem: &str) -> bool {
 }
 
 /// Like `client_tls`, with the text of the file.
-fn client_tls_from_pem(authority: Option<&str>) -> anyhow::Result<ClientConfig> {
+pub fn client_tls_from_pem(authority: Option<&str>) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     // Unreadable certificates of the system are skipped. If one of them is needed, the handshake fails.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

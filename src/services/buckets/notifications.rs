@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use onggi_brokers::{Broker, Options};
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::master_keys::MasterKeys;
@@ -21,7 +22,7 @@ use onggi_types::format::Level;
 use crate::access::principal::Principal;
 use crate::access::principal::Secret;
 use crate::buckets::read_events::ReadEventService;
-use crate::error::{Error, Result};
+use crate::error::{BoxError, Error, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
 use crate::objects::bucket_view;
@@ -153,6 +154,28 @@ impl NotificationService {
         self.metadata.commit_system(SystemChange::SetNotificationTarget { target }).await.map(drop)
     }
 
+    /// Adds a broker, or replaces the one of the same name and kind. Needs format level 4.
+    pub async fn set_broker(&self, name: &str, broker: &Broker) -> Result<()> {
+        let id = broker_id(name, broker);
+        let options = serde_json::json!(broker.options()).to_string();
+        let sealed_options = self.secret_box.seal(&sealed_name(&id), options.as_bytes())?;
+        let change = SystemChange::SetBrokerTarget { id, url: broker.url().to_owned(), sealed_options };
+        self.metadata.commit_system(change).await.map(drop)
+    }
+
+    /// Returns whether `set_broker` would change nothing.
+    pub async fn has_broker(&self, name: &str, broker: &Broker) -> Result<bool> {
+        let id = broker_id(name, broker);
+        let target = self.metadata.read_system(move |view| notification::query::notification_target(view, &id)).await?;
+        Ok(target.is_some_and(|target| self.broker(&target).is_ok_and(|known| known == *broker)))
+    }
+
+    /// Returns the configuration of a target that is a broker.
+    pub fn broker(&self, target: &NotificationTargetRecord) -> std::result::Result<Broker, BoxError> {
+        let options: Options = serde_json::from_slice(&self.token(target)?.unwrap_or_default())?;
+        Ok(Broker::new(&target.url, options)?)
+    }
+
     pub async fn remove_target(&self, name: String) -> Result<()> {
         self.metadata.commit_system(SystemChange::RemoveNotificationTarget { name }).await.map(drop)
     }
@@ -163,6 +186,11 @@ impl NotificationService {
         let token = sealed.map(|sealed| self.secret_box.open(&sealed_name(&target.name), sealed)).transpose()?;
         Ok(token.filter(|token| !token.is_empty()))
     }
+}
+
+/// Returns the id of a broker's target, which is the end of its ARN.
+pub fn broker_id(name: &str, broker: &Broker) -> String {
+    format!("{name}:{}", broker.kind().name())
 }
 
 /// A store with literal keys has already sent events in Amazon's form, and its receivers may rely on that form.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use onggi_cluster::id::{BucketId, UserId};
 use onggi_cluster::metadata::notification::{self, NotificationRecord, NotificationTargetRecord};
@@ -30,17 +30,20 @@ use crate::short_cache::ShortCache;
 /// The most events in the queue of one target.
 const QUEUE_LENGTH_MAX: usize = 10_000;
 const SEND_BATCH_SIZE: usize = 16;
+/// A broker gets a whole batch over one connection.
+const BROKER_BATCH_SIZE: usize = 256;
 /// The pause after a failed delivery, unless the target asks for a different one.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Delivers events to targets.
 pub trait ReadEventTransport: Send + Sync + 'static {
-    fn send_read<'a>(
+    /// Returns a result for each event.
+    fn send_reads<'a>(
         &'a self,
         target: &'a NotificationTargetRecord,
-        read: &'a ReadEvent,
-    ) -> BoxFuture<'a, Result<(), DeliveryError>>;
+        reads: &'a [ReadEvent],
+    ) -> BoxFuture<'a, Vec<Result<(), DeliveryError>>>;
 }
 
 pub struct ReadEvent {
@@ -143,11 +146,7 @@ impl ReadEventService {
                 self.queues.count_dropped(events.len(), "the target is missing, or refuses all events");
                 continue;
             };
-            let mut sent = Vec::new();
-            for event in &events {
-                sent.push(transport.send_read(&target, event));
-            }
-            let results = join_all(sent).await;
+            let results = transport.send_reads(&target, &events).await;
             let pause = self.queues.record_results(&target, results);
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
@@ -192,7 +191,8 @@ impl Queues {
     fn take(&self, target: &str) -> Option<Vec<ReadEvent>> {
         let mut by_target = self.by_target.lock();
         let queue = by_target.get_mut(target)?;
-        let count = queue.events.len().min(SEND_BATCH_SIZE);
+        let batch_size = if notification::is_broker_id(target) { BROKER_BATCH_SIZE } else { SEND_BATCH_SIZE };
+        let count = queue.events.len().min(batch_size);
         queue.is_sending = count > 0;
         queue.is_sending.then(|| queue.events.drain(..count).collect())
     }

@@ -254,6 +254,7 @@ fn measure_buckets(bed: &mut Bed) {
         notification::query::notifications(view, owner, MAIN);
         notification::query::event_counts(view, owner);
         notification::query::events(view, owner, TARGET, PAGE);
+        notification::query::events_from(view, owner, TARGET, 1, PAGE);
         replication::query::replication(view, owner, MAIN);
         replication::query::outbox_counts(view, main);
         replication::query::outbox(view, main, DESTINATION, None, PAGE);

@@ -231,6 +231,7 @@ fn buckets(bed: &mut Bed) {
     bed.flat(SystemChange::UnmarkDropped { user, bucket });
     bed.flat(SystemChange::MarkNotified { user });
     bed.flat(SystemChange::SetNotificationTarget { target: NotificationTargetRecord { name: name(), ..any() } });
+    bed.flat(SystemChange::SetBrokerTarget { id: name(), url: name(), sealed_options: any() });
     bed.flat(SystemChange::RemoveNotificationTarget { name: name() });
 }
 

@@ -2,7 +2,8 @@
 //! Cost: SettleEvents is linear in its events, and deleting a spread bucket in those that wait.
 //! Invariant: the row is written in the same batch as the change that it reports.
 
-use onggi_types::format::Level;
+use bytes::Bytes;
+use onggi_types::format::{Level, Record};
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
@@ -10,16 +11,30 @@ use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
 use crate::notification::{
-    ClassEvent, EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, SetNotifications, SettleEvents,
-    minio, query,
+    ClassEvent, EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, NotificationTargetRecord,
+    SetNotifications, SettleEvents, is_broker_id, minio, query,
 };
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::spread;
 use crate::transition::TieringGoal;
 
-/// The most undelivered events under one owner key for one target. They take some tens of megabytes.
+/// The most undelivered events under one owner key for one webhook. They take some tens of megabytes.
 const WAITING_MAX: u64 = 100_000;
+/// The same for a broker. It is enough for an hour of more than 10,000 events a second.
+const BROKER_WAITING_MAX: u64 = 50_000_000;
+/// A broker's queue refuses an event if as many events of that size as are waiting would take this many bytes.
+const BROKER_WAITING_BYTES_MAX: u64 = 32 << 30;
+
+/// Returns whether a queue with `waiting` events takes another one.
+fn has_room(target: &str, waiting: u64, event: &EventRecord) -> bool {
+    if waiting < WAITING_MAX {
+        return true;
+    }
+    is_broker_id(target)
+        && waiting < BROKER_WAITING_MAX
+        && waiting * (event.to_bytes().len() as u64) < BROKER_WAITING_BYTES_MAX
+}
 
 /// Replaces the rules. Refused for a drive's bucket, whose changes the drive's own feed reports.
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotifications) -> Decision<Outcome> {
@@ -82,13 +97,19 @@ pub(crate) fn move_events_to_first_key(draft: &mut Draft<'_>, space: BucketSpace
         if draft.is_full() {
             return Ok(false);
         }
+        let is_broker = is_broker_id(&target);
+        if is_broker && counts.waiting > WAITING_MAX {
+            // These are too many for one command. The sender also finds them under the key of a deleted bucket.
+            continue;
+        }
         let mut sum: EventCounts = draft.get(&to.event_counts(&target))?.unwrap_or_default();
         sum.dropped += counts.dropped;
         for (clock, event) in query::events(draft.view(), space.owner, &target, usize::MAX)? {
             draft.delete(from.event(&target, clock));
-            let event_key = to.event(&target, clock);
+            // The sender of a broker's queue does not look behind the events that it has delivered.
+            let event_key = to.event(&target, if is_broker { draft.next_clock() } else { clock });
             // Events that a restore has brought from two groups may have the same clock.
-            if sum.waiting < WAITING_MAX && !draft.exists(&event_key)? {
+            if has_room(&target, sum.waiting, &event) && !draft.exists(&event_key)? {
                 draft.put(event_key, &event);
                 sum.waiting += 1;
             } else {
@@ -101,6 +122,18 @@ pub(crate) fn move_events_to_first_key(draft: &mut Draft<'_>, space: BucketSpace
         }
     }
     Ok(true)
+}
+
+pub(crate) fn set_broker_target(
+    draft: &mut Draft<'_>,
+    id: &str,
+    url: &str,
+    sealed_options: &Bytes,
+) -> Decision<Outcome> {
+    let target =
+        NotificationTargetRecord { name: id.to_owned(), url: url.to_owned(), sealed_token: sealed_options.clone() };
+    draft.put(SystemSpace.notification_target(id), &target);
+    Ok(Outcome::Done)
 }
 
 pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outcome> {
@@ -165,31 +198,31 @@ impl BucketDraft<'_, '_> {
         for (target, rule) in self.notifications.recipients(is_minio, name, key) {
             let counts_key = space.event_counts(target);
             let mut counts: EventCounts = self.draft.get(&counts_key)?.unwrap_or_default();
-            if counts.waiting < WAITING_MAX {
+            let object = record.and_then(|record| match &record.kind {
+                VersionKind::Object(object) => Some(object),
+                VersionKind::DeleteMarker => None,
+            });
+            let written = if name.starts_with("s3:ObjectCreated:") { object } else { None };
+            let class = if EventKind::OF_CLASSES.contains(&kind) { record.map(class_event) } else { None };
+            let event = EventRecord {
+                kind,
+                time_ms: self.draft.time_ms,
+                rule: rule.id.clone(),
+                bucket: self.record.name.clone(),
+                key: key.to_owned(),
+                version: record.filter(|record| !record.is_null).map(|record| record.version),
+                bytes: object.map(|object| object.bytes),
+                etag: object.map(|object| object.etag),
+                alias: record.and_then(|record| record.options.alias()),
+                request: self.draft.event_request.clone(),
+                minio: is_minio.then(|| MinioEvent {
+                    name: name.to_owned(),
+                    headers: written.map(|object| object.headers.clone()),
+                }),
+                class,
+            };
+            if has_room(target, counts.waiting, &event) {
                 counts.waiting += 1;
-                let object = record.and_then(|record| match &record.kind {
-                    VersionKind::Object(object) => Some(object),
-                    VersionKind::DeleteMarker => None,
-                });
-                let written = if name.starts_with("s3:ObjectCreated:") { object } else { None };
-                let class = if EventKind::OF_CLASSES.contains(&kind) { record.map(class_event) } else { None };
-                let event = EventRecord {
-                    kind,
-                    time_ms: self.draft.time_ms,
-                    rule: rule.id.clone(),
-                    bucket: self.record.name.clone(),
-                    key: key.to_owned(),
-                    version: record.filter(|record| !record.is_null).map(|record| record.version),
-                    bytes: object.map(|object| object.bytes),
-                    etag: object.map(|object| object.etag),
-                    alias: record.and_then(|record| record.options.alias()),
-                    request: self.draft.event_request.clone(),
-                    minio: is_minio.then(|| MinioEvent {
-                        name: name.to_owned(),
-                        headers: written.map(|object| object.headers.clone()),
-                    }),
-                    class,
-                };
                 let clock = self.draft.next_clock();
                 self.draft.put(space.event(target, clock), &event);
             } else {

@@ -188,6 +188,26 @@ fn too_many_events_are_counted_and_not_kept() {
 }
 
 #[test]
+fn the_queue_of_a_broker_is_longer_and_also_bounded() {
+    let long_key = format!("in/{}", "k".repeat(1000));
+    for (waiting, key, kept) in
+        [(40_000_000, "in/1", 2), (49_999_999, "in/1", 1), (1_000_000, &long_key, 2), (40_000_000, &long_key, 0)]
+    {
+        let mut group = notified_group();
+        set(
+            &mut group,
+            vec![NotificationRule { arn: "arn:minio:sqs::a:nats".to_owned(), ..rule("a", &["s3:ObjectCreated:*"]) }],
+        );
+        let before = EventCounts { waiting, ..EventCounts::default() };
+        group.records.put(OwnerSpace(owner()).event_counts("a:nats"), onggi_types::format::Record::to_bytes(&before));
+        put(&mut group, key);
+        put(&mut group, key);
+        let counts = query::event_counts(&group.records, owner()).unwrap().remove(0).1;
+        assert_eq!((counts.waiting, counts.dropped), (waiting + kept, 2 - kept));
+    }
+}
+
+#[test]
 fn a_tree_has_no_rules() {
     let mut group = TestGroup::new();
     group.commit(OwnerChange::CreateTree { name: "d".to_owned() });

@@ -42,7 +42,19 @@ pub fn event_counts(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(Str
 
 /// Returns the events that wait for the target, with their clocks, oldest first.
 pub fn events(view: &dyn MetadataView, owner: OwnerKey, target: &str, limit: usize) -> Result<Vec<(u64, EventRecord)>> {
-    rows(view, &OwnerSpace(owner).events(target), limit, |key, value| match key {
+    events_from(view, owner, target, 0, limit)
+}
+
+/// Like `events`, without those before `first_clock`.
+pub fn events_from(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    target: &str,
+    first_clock: u64,
+    limit: usize,
+) -> Result<Vec<(u64, EventRecord)>> {
+    let space = OwnerSpace(owner);
+    rows(view, &space.events(target).starting_at(space.event(target, first_clock)), limit, |key, value| match key {
         Key::Owner(_, OwnerTableKey::Event { clock, .. }) => Ok((clock, EventRecord::from_bytes(value)?)),
         other => Err(key::out_of_place(&other)),
     })

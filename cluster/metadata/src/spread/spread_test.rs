@@ -288,3 +288,24 @@ fn the_events_of_deleted_buckets_wait_under_one_key_and_share_its_limit() {
     let (_, counts) = notification::query::event_counts(&group.records, owner()).unwrap().remove(0);
     assert_eq!((counts.waiting, counts.dropped), (100_000, 1));
 }
+
+#[test]
+fn the_events_of_a_deleted_bucket_go_to_the_end_of_a_brokers_queue_unless_they_are_many() {
+    let (mut group, [few, many, _]) = with_buckets();
+    let events = |group: &TestGroup, owner| notification::query::events(&group.records, owner, "t:nats", 9).unwrap();
+    for bucket in [few, many] {
+        let arn = "arn:minio:sqs::t:nats".to_owned();
+        let events = vec!["s3:ObjectCreated:*".to_owned()];
+        let rules = vec![NotificationRule { id: String::new(), arn, events, prefix: None, suffix: None }];
+        let set = SetNotifications { bucket, notifications: NotificationRecord { rules } };
+        commit_in(&mut group, bucket, OwnerChange::SetNotifications(set));
+        put(&mut group, bucket, 1, None);
+    }
+    let kept_key = ROOT.key_of(many);
+    let counts = EventCounts { waiting: 100_001, ..EventCounts::default() };
+    group.records.put(OwnerSpace(kept_key).event_counts("t:nats"), counts.to_bytes());
+    drop_and_clear(&mut group, few);
+    drop_and_clear(&mut group, many);
+    assert!(keys_in(&group.records, window(owner())).unwrap().contains(&kept_key));
+    assert!(events(&group, owner())[0].0 > events(&group, kept_key)[0].0);
+}

@@ -1,10 +1,11 @@
-//! Notification targets: the webhooks that receive the events of buckets.
+//! Notification targets: the webhooks and brokers that receive the events of buckets.
 
 use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use http::StatusCode;
-use onggi_cluster::metadata::notification::is_target_name;
+use onggi_brokers::Broker;
+use onggi_cluster::metadata::notification::{is_broker_id, is_target_name, split_target_id, target_arn};
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
@@ -16,22 +17,34 @@ use onggi_services::Secret;
 pub fn subject() -> Subject {
     Subject {
         name: "Notification targets",
-        description: "A notification target is a webhook that receives the events of buckets.",
+        description: "A notification target is a webhook or a broker that receives the events of buckets.",
         routes: vec![routes!(list_notification_targets, add_notification_target), routes!(remove_notification_target)],
     }
 }
 
 /// Add a notification target
 ///
-/// An existing target of the same name gets the new URL and token. The response lists all targets.
+/// An existing target of the same name and kind is replaced, and keeps its waiting events. The response lists all targets.
 #[utoipa::path(
     post, path = "/notification-targets", request_body = AddNotificationTarget,
     responses((status = 200, body = NotificationTargets)),
 )]
 pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -> Result<Json<NotificationTargets>> {
-    let AddNotificationTarget { name, url, token } = wire::parse(&body)?;
+    let AddNotificationTarget { name, url, token, mut options } = wire::parse(&body)?;
     if !is_target_name(&name) {
         return Err(AdminError::invalid("the name of a target must be 1 to 64 letters, digits, `-` or `_`".into()));
+    }
+    if Broker::has_scheme(&url) {
+        options.extend(token.map(|token| ("token".to_owned(), token)));
+        let broker = Broker::new(&url, options).map_err(|error| AdminError::invalid(format!("{error:#}")))?;
+        api.webhooks.check_broker(&broker).await.map_err(|error| AdminError::invalid(error.to_string()))?;
+        api.services.notifications.set_broker(&name, &broker).await?;
+        return list_notification_targets(State(api)).await;
+    }
+    if !options.is_empty() {
+        return Err(AdminError::invalid(
+            "only a broker has options, and the URL does not have the scheme of one".into(),
+        ));
     }
     if token.as_ref().is_some_and(|token| token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic())) {
         return Err(AdminError::invalid("a token must consist of visible ASCII characters".into()));
@@ -45,21 +58,31 @@ pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -
 /// List notification targets
 #[utoipa::path(get, path = "/notification-targets", responses((status = 200, body = NotificationTargets)))]
 pub async fn list_notification_targets(State(api): State<AdminApi>) -> Result<Json<NotificationTargets>> {
-    let targets = api.services.notifications.targets().await?.into_iter().map(|(record, counts)| NotificationTarget {
-        arn: format!("arn:minio:sqs::{}:webhook", record.name),
-        name: record.name,
-        url: record.url,
-        waiting: counts.waiting,
-        dropped: counts.dropped,
-        problem: Some(counts.problem).filter(|problem| !problem.is_empty()),
-    });
-    Ok(Json(NotificationTargets { targets: targets.collect() }))
+    let notifications = &api.services.notifications;
+    let mut targets = Vec::new();
+    for (record, counts) in notifications.targets().await? {
+        let (name, kind) = split_target_id(&record.name);
+        // If the options cannot be decrypted, the target's problem says so.
+        let broker = if is_broker_id(&record.name) { notifications.broker(&record).ok() } else { None };
+        targets.push(NotificationTarget {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            arn: target_arn(&record.name),
+            options: broker.map(|broker| broker.public_options()).unwrap_or_default(),
+            id: record.name,
+            url: record.url,
+            waiting: counts.waiting,
+            dropped: counts.dropped,
+            problem: Some(counts.problem).filter(|problem| !problem.is_empty()),
+        });
+    }
+    Ok(Json(NotificationTargets { targets }))
 }
 
 /// Remove a notification target
 #[utoipa::path(
     delete, path = "/notification-targets/{name}",
-    params(("name" = String, Path, description = "The name of the target.")), responses((status = 204)),
+    params(("name" = String, Path, description = "The name of a webhook, or `NAME:KIND` for a broker.")), responses((status = 204)),
 )]
 pub async fn remove_notification_target(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
     api.services.notifications.remove_target(name).await?;

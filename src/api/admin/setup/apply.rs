@@ -18,7 +18,7 @@ use onggi_services::accounts::user_name;
 use onggi_services::{CredentialCheck, Error, ErrorKind, Principal};
 
 use crate::AdminApi;
-use crate::setup::document::{Document, IamUser, Key, User, Webhook};
+use crate::setup::document::{DeclaredBroker, Document, IamUser, Key, User, Webhook};
 use crate::setup::service_error_kind;
 
 /// The name of the inline policy that the document manages for an IAM user.
@@ -111,6 +111,9 @@ impl Run<'_> {
         }
         for webhook in &document.webhooks {
             Box::pin(self.webhook(webhook)).await.with_context(|| webhook.location.clone())?;
+        }
+        for declared in &document.brokers {
+            Box::pin(self.broker(declared)).await.with_context(|| declared.location.clone())?;
         }
         for tier in &document.tiers {
             Box::pin(tier.apply(self)).await.with_context(|| tier.location.clone())?;
@@ -294,6 +297,17 @@ impl Run<'_> {
         );
         if self.record_change(format!("change access key {name}")) {
             identity.replace_key(AccessKeyRecord { description, ..record }, secret, terms).await?;
+        }
+        Ok(())
+    }
+
+    async fn broker(&mut self, declared: &DeclaredBroker) -> Result<()> {
+        let api = self.api;
+        let DeclaredBroker { name, broker, .. } = declared;
+        let notifications = &api.services.notifications;
+        api.webhooks.check_broker(broker).await.map_err(|error| anyhow!(error.to_string()))?;
+        if !notifications.has_broker(name, broker).await? && self.record_change(format!("set broker {name}")) {
+            notifications.set_broker(name, broker).await?;
         }
         Ok(())
     }

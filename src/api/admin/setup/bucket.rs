@@ -5,7 +5,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::bucket::{BucketEncryption, BucketRecord, BucketSetting, Versioning};
 use onggi_cluster::metadata::lifecycle::{LifecycleRule, SmallObjects};
-use onggi_cluster::metadata::notification::NotificationRule;
+use onggi_cluster::metadata::notification::{NotificationRule, is_broker_id, split_target_id, target_arn};
 use onggi_cluster::metadata::object::lock::DefaultRetention;
 use onggi_cluster::metadata::object::{Pairs, StorageClass};
 use onggi_formats::http::xml_writer::XmlWriter;
@@ -16,6 +16,7 @@ use onggi_s3::error::S3Error;
 use onggi_s3::object::tagging::check_bucket_tags;
 use onggi_s3::object_lock;
 use onggi_services::access::policy::Policy;
+use onggi_services::buckets::notifications::broker_id;
 use onggi_services::remotes::OnFailure;
 use onggi_services::sources::NewSource;
 use onggi_services::{BucketName, Principal};
@@ -188,7 +189,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Checks that the encryption key, the source and the webhooks that the bucket names exist. `owner` is `None` if the owner does
+    /// Checks that the encryption key, the source and the targets that the bucket names exist. `owner` is `None` if the owner does
     /// not exist yet.
     async fn check_named(&self, run: &Run<'_>, owner: Option<&Principal>) -> Result<()> {
         let services = &run.api.services;
@@ -207,7 +208,13 @@ impl Bucket {
         for rule in self.notifications.as_deref().unwrap_or_default() {
             let target = rule.target().unwrap_or_default();
             let is_known = run.document.webhooks.iter().any(|webhook| webhook.name == target)
+                || run.document.brokers.iter().any(|declared| broker_id(&declared.name, &declared.broker) == target)
                 || services.notifications.targets().await?.iter().any(|(known, _)| known.name == target);
+            let (name, kind) = split_target_id(target);
+            ensure!(
+                is_known || !is_broker_id(target),
+                "there is no {kind} broker {name}: declare it in [brokers.{name}]"
+            );
             ensure!(is_known, "there is no webhook {target}: declare it in [webhooks.{target}]");
         }
         Ok(())
@@ -386,13 +393,13 @@ fn parse_tags(value: &Value) -> Result<Pairs> {
     Ok(tags)
 }
 
-/// Parses the name of a webhook that is notified of all created and removed objects, or XML.
+/// Parses the name of a webhook or the `NAME:KIND` of a broker that is notified of all created and removed objects, or XML.
 fn parse_notifications(value: &Value) -> Result<Vec<NotificationRule>> {
     let mut text = value.trimmed_text()?;
     if !text.starts_with('<') {
         text = notification::to_xml(&[NotificationRule {
             id: "setup".to_owned(),
-            arn: format!("arn:minio:sqs::{text}:webhook"),
+            arn: target_arn(&text),
             events: vec!["s3:ObjectCreated:*".to_owned(), "s3:ObjectRemoved:*".to_owned()],
             prefix: None,
             suffix: None,

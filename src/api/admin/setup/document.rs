@@ -3,6 +3,7 @@
 //! Invariant: a field is `None` if the document leaves it out, and the cluster's value then stays unchanged.
 
 use anyhow::{Context, Result, anyhow, ensure};
+use onggi_brokers::{Broker, Options};
 use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits::DESCRIPTION_BYTES;
 use onggi_cluster::metadata::names::check_user_name;
@@ -35,6 +36,7 @@ pub struct Document {
     pub(super) iam_users: Vec<IamUser>,
     pub(super) keys: Vec<Key>,
     pub(super) webhooks: Vec<Webhook>,
+    pub(super) brokers: Vec<DeclaredBroker>,
     pub(super) remotes: Vec<Remote>,
     pub(super) tiers: Vec<Tier>,
     pub(super) buckets: Vec<Bucket>,
@@ -79,10 +81,17 @@ pub struct Webhook {
     pub token: Option<Secret>,
 }
 
+#[derive(Debug)]
+pub struct DeclaredBroker {
+    pub location: String,
+    pub name: String,
+    pub broker: Broker,
+}
+
 impl Document {
     pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
         let root = fields::parse(text, lookup)?;
-        root.check_keys("users teams iam_users keys webhooks remotes tiers buckets mirrors")?;
+        root.check_keys("users teams iam_users keys webhooks brokers remotes tiers buckets mirrors")?;
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
@@ -100,6 +109,9 @@ impl Document {
         }
         for entry in named(&root, "webhooks")? {
             document.webhooks.push(webhook(entry)?);
+        }
+        for entry in named(&root, "brokers")? {
+            document.brokers.push(broker(entry)?);
         }
         for entry in named(&root, "remotes")? {
             document.remotes.push(Remote::parse(entry)?);
@@ -187,6 +199,26 @@ fn webhook(entry: &Entry) -> Result<Webhook> {
     let is_visible = |token: &String| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
     ensure!(token.iter().all(is_visible), "{location}: `token` must consist of visible ASCII characters");
     Ok(Webhook { location, name, url: Secret::new(url), token: token.map(Secret::new) })
+}
+
+/// Parses a broker. Each key except `url` is one of its options.
+fn broker(entry: &Entry) -> Result<DeclaredBroker> {
+    let location = entry.location();
+    let name = entry.name.clone();
+    ensure!(is_target_name(&name), "{location}: the name must be 1 to 64 letters, digits, `-` or `_`");
+    let mut options = Options::new();
+    for option in entry.value.table().with_context(|| location.clone())? {
+        let value = match &option.value {
+            Value::Bool(true) => "on".to_owned(),
+            Value::Bool(false) => "off".to_owned(),
+            Value::Text(text) | Value::Unquoted(text) => text.clone(),
+            other => other.text().map_err(|error| option.locate_error(error))?,
+        };
+        options.insert(option.name.clone(), value);
+    }
+    let url = options.remove("url").with_context(|| format!("{location}: `url` is missing"))?;
+    let broker = Broker::new(url.trim(), options).with_context(|| location.clone())?;
+    Ok(DeclaredBroker { location, name, broker })
 }
 
 /// Returns the policy for an entry's limits, which are the same as in `onggi admin key create`. `Some(None)` means that

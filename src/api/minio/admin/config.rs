@@ -12,6 +12,7 @@ use crate::operator::subsystems::{self, Targets};
 use crate::operator::{Peer, ServiceAction, without_scheme};
 use crate::sealed;
 use crate::setup::Webhook;
+use crate::start::trial::Outcome;
 
 /// Returns the targets that a request's text changes.
 type Change = fn(&Targets, &str) -> Result<Targets, String>;
@@ -78,12 +79,21 @@ impl Call<'_> {
         }
         warnings.extend(subsystems::without_effect(&changed));
 
-        // No start removes a webhook, so that happens first: if it fails, the call can be repeated.
+        // No start removes a target, so that happens first: if it fails, the call can be repeated.
         let notifications = &self.context.services.notifications;
         for (target, _) in notifications.targets().await? {
-            let is_in = |webhooks: &[Webhook]| webhooks.iter().any(|webhook| webhook.name == target.name);
-            if is_in(&before.webhooks) && !is_in(&after.webhooks) {
+            let is_in = |outcome: &Outcome| {
+                outcome.webhooks.iter().any(|webhook| webhook.name == target.name)
+                    || outcome.brokers.iter().any(|broker| broker.id() == target.name)
+            };
+            if is_in(&before) && !is_in(&after) {
                 notifications.remove_target(target.name.clone()).await?;
+            }
+        }
+        // Brokers come before the settings too, because a cluster refuses them until all its machines are upgraded.
+        for named in &after.brokers {
+            if !before.brokers.contains(named) {
+                notifications.set_broker(&named.name, &named.broker).await?;
             }
         }
         let stored = operator.merge(operator.store.new_entries(changed)).await;

@@ -29,7 +29,7 @@ const fn subsystem(name: &'static str, [translated, tuning, refused]: [&'static 
     Subsystem { name, translated, tuning, refused }
 }
 
-static SUBSYSTEMS: [Subsystem; 17] = [
+static SUBSYSTEMS: [Subsystem; 22] = [
     subsystem("site", ["region", "name", ""]),
     subsystem("region", ["name", "", ""]),
     subsystem(
@@ -49,6 +49,43 @@ static SUBSYSTEMS: [Subsystem; 17] = [
         "notify_webhook",
         ["enable=off endpoint auth_token", "queue_limit=0 queue_dir", "client_cert client_key"],
     ),
+    subsystem(
+        "notify_amqp",
+        [
+            "enable=off url exchange exchange_type routing_key mandatory=off durable=off auto_deleted=off \
+             delivery_mode=0 publisher_confirms=off",
+            "no_wait=off queue_limit=0 queue_dir",
+            "internal=off immediate=off arguments",
+        ],
+    ),
+    subsystem(
+        "notify_kafka",
+        [
+            "enable=off topic brokers sasl=off sasl_username sasl_password sasl_mechanism=plain tls=off \
+             client_tls_cert client_tls_key",
+            "tls_client_auth=0 version batch_size=0 batch_commit_timeout=0s compression_level queue_limit=0 queue_dir",
+            "tls_skip_verify=off compression_codec",
+        ],
+    ),
+    subsystem(
+        "notify_mqtt",
+        [
+            "enable=off broker topic username password qos=0",
+            "keep_alive_interval=0s reconnect_interval=0s queue_limit=0 queue_dir",
+            "",
+        ],
+    ),
+    subsystem(
+        "notify_nats",
+        [
+            "enable=off address subject username password token tls=off cert_authority client_cert client_key \
+             jetstream=off",
+            "ping_interval=0 streaming_async=off streaming_max_pub_acks_in_flight=0 streaming_cluster_id \
+             queue_limit=0 queue_dir",
+            "tls_skip_verify=off tls_handshake_first=off streaming=off user_credentials nkey_seed",
+        ],
+    ),
+    subsystem("notify_redis", ["enable=off format=namespace address key user password", "queue_limit=0 queue_dir", ""]),
     subsystem(
         "audit_webhook",
         [
@@ -99,10 +136,37 @@ static SUBSYSTEMS: [Subsystem; 17] = [
 ];
 
 /// Subsystems whose service Onggi does not have. They can only be turned off.
-const MISSING: &str = "identity_tls identity_plugin policy_plugin policy_opa logger_webhook audit_kafka notify_amqp \
-                       notify_kafka notify_mqtt notify_nats notify_nsq notify_mysql notify_postgres \
-                       notify_elasticsearch notify_redis lambda_webhook etcd";
-const SECRETS: [&str; 5] = ["auth_token", "client_secret", "lookup_bind_password", "api_key", "license"];
+const MISSING: &str = "identity_tls identity_plugin policy_plugin policy_opa logger_webhook audit_kafka notify_nsq \
+                       notify_mysql notify_postgres notify_elasticsearch lambda_webhook etcd";
+const SECRETS: [&str; 8] =
+    ["password", "sasl_password", "token", "auth_token", "client_secret", "lookup_bind_password", "api_key", "license"];
+
+/// The list of a subsystem that has a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Treatment {
+    Translated,
+    Tuning,
+    Refused,
+}
+
+/// Returns each key of a subsystem, with its default and its treatment.
+pub fn keys_of(name: &str) -> Vec<(&'static str, &'static str, Treatment)> {
+    let Some(subsystem) = SUBSYSTEMS.iter().find(|known| known.name == name) else { return Vec::new() };
+    let lists = [
+        (subsystem.translated, Treatment::Translated),
+        (subsystem.tuning, Treatment::Tuning),
+        (subsystem.refused, Treatment::Refused),
+    ];
+    lists
+        .into_iter()
+        .flat_map(|(list, treatment)| keys(list).map(move |(key, default)| (key, default, treatment)))
+        .collect()
+}
+
+/// The address of a broker can contain its password.
+fn is_secret(key: &str, value: &str) -> bool {
+    SECRETS.contains(&key) || (["url", "broker", "brokers", "address"].contains(&key) && value.contains('@'))
+}
 
 fn keys(list: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     list.split_whitespace().map(|word| word.split_once('=').unwrap_or((word, "")))
@@ -260,15 +324,14 @@ pub fn get(current: &Targets, wanted: &str, variables: &BTreeMap<String, String>
         for (key, default) in subsystem.keys().chain(values.contains_key("comment").then_some(("comment", ""))) {
             let variable = variable(name, key);
             let value = values.get(key).map_or(default, String::as_str);
-            let is_secret = SECRETS.contains(&key);
-            if let Some(value) = variables.get(&variable).filter(|_| !is_secret) {
+            if let Some(value) = variables.get(&variable).filter(|value| !is_secret(key, value)) {
                 lines.push(format!("# {variable}={value}\n"));
             }
             if value != default && default_in(subsystem.tuning, key).is_some() {
                 lines.push(format!("# `{key}` of `{name}` has no effect in Onggi\n"));
             }
             // As in MinIO, a target is on unless its line says otherwise.
-            let is_hidden = (is_secret && !value.is_empty()) || (key == "enable" && value == "on");
+            let is_hidden = (is_secret(key, value) && !value.is_empty()) || (key == "enable" && value == "on");
             if !is_hidden {
                 words.push(if value.contains(' ') { format!("{key}=\"{value}\"") } else { format!("{key}={value}") });
             }
@@ -294,8 +357,15 @@ pub fn help(name: &str) -> Result<Value, String> {
     Ok(json!({"subSys": subsystem, "description": "", "multipleTargets": has_targets(subsystem), "keysHelp": entries}))
 }
 
-fn variable(name: &str, key: &str) -> String {
+/// Returns MinIO's variable for a key of `SUBSYSTEM[:TARGET]`.
+pub fn variable(name: &str, key: &str) -> String {
     let (subsystem, target) = split(name);
+    let key = match key {
+        "publisher_confirms" => "publishing_confirms",
+        "compression_codec" => "producer_compression_codec",
+        "compression_level" => "producer_compression_level",
+        key => key,
+    };
     let variable = format!("MINIO_{subsystem}_{key}").to_ascii_uppercase();
     if target == "_" { variable } else { format!("{variable}_{target}") }
 }

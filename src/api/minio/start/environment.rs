@@ -21,7 +21,7 @@ use ring::hmac;
 
 use crate::operator::subsystems::unquoted;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
-use crate::start::Settings;
+use crate::start::{Settings, brokers};
 use crate::takeover::config::COMPRESSION_BY_CONTENTS;
 
 const PARITY: &str = "MINIO_STORAGE_CLASS_STANDARD";
@@ -117,6 +117,10 @@ impl Environment {
         self.variables.remove(name).filter(|value| !value.is_empty())
     }
 
+    pub fn warn(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
     /// Returns the rest of each variable's name after `prefix`, such as the name of a target.
     pub fn suffixes(&self, prefix: &str) -> Vec<String> {
         self.variables.keys().filter_map(|name| Some(name.strip_prefix(prefix)?.to_owned())).collect()
@@ -186,6 +190,7 @@ impl Environment {
             root: self.root()?,
             buckets: buckets.collect::<Result<_>>().context("MINIO_DEFAULT_BUCKETS")?,
             webhooks: self.webhooks(settings)?,
+            brokers: brokers::translate(self, settings)?,
             named_key: None,
             has_public_metrics,
             allows_plain_http: false,
@@ -347,9 +352,7 @@ impl Environment {
             let url = url.with_context(|| format!("{ENABLE}{suffix} needs {endpoint}"))?;
             let uri = url.parse::<http::Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
             let uri = uri.with_context(|| format!("{endpoint} must begin with http:// or https://"))?;
-            if uri.host().is_some_and(|host| ["localhost", "[::1]"].contains(&host) || host.starts_with("127.")) {
-                settings.set(&endpoint, "notifications.allowed_networks", "0.0.0.0/0,::/0");
-            }
+            allow_if_loopback(uri.host().unwrap_or_default(), &endpoint, settings);
             // Onggi adds the prefix `Bearer` itself.
             let token = token.map(|token| Secret::new(token.strip_prefix("Bearer ").unwrap_or(&token)));
             webhooks.push(Webhook { name, url, token });
@@ -387,7 +390,14 @@ impl Environment {
     }
 }
 
-fn switch(value: &str) -> Option<bool> {
+/// MinIO sends events to any address, so a target that `variable` puts on loopback must be reachable.
+pub(super) fn allow_if_loopback(host: &str, variable: &str, settings: &mut Settings) {
+    if ["localhost", "[::1]"].contains(&host) || host.starts_with("127.") {
+        settings.set(variable, "notifications.allowed_networks", "0.0.0.0/0,::/0");
+    }
+}
+
+pub(super) fn switch(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "on" | "true" | "1" | "t" | "yes" | "enabled" => Some(true),
         "off" | "false" | "0" | "f" | "no" | "disabled" => Some(false),

@@ -53,7 +53,7 @@ pub fn authorities(certs: &Path, settings: &mut Settings, ignored: &mut Vec<Stri
         return Ok(None);
     }
     let file = in_memory_file(&all)?;
-    for section in ["oidc", "ldap", "audit", "traces", "vault", "office"] {
+    for section in ["oidc", "ldap", "audit", "traces", "vault", "office", "notifications"] {
         settings.set("--certs-dir", &format!("{section}.ca"), &file);
     }
     Ok(Some(file.into()))

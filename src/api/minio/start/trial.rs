@@ -7,7 +7,7 @@ use onggi_config::Config;
 
 use crate::operator::ConfigCheck;
 use crate::operator::subsystems::{self, Targets};
-use crate::setup::Webhook;
+use crate::setup::{NamedBroker, Webhook};
 use crate::start::environment::Environment;
 use crate::start::{Settings, external, ldap};
 
@@ -25,6 +25,7 @@ pub struct Trial {
 #[derive(Default)]
 pub struct Outcome {
     pub webhooks: Vec<Webhook>,
+    pub brokers: Vec<NamedBroker>,
     pub warnings: Vec<String>,
     /// The default CORS origins, which take effect at once.
     pub cors_origins: Vec<String>,
@@ -71,6 +72,12 @@ impl Trial {
         }
         let settings = inputs.flags.into_iter().map(|(_, path, value)| (path, value));
         let settings = settings.filter(|(path, _)| path != "s3.cors_origins").collect();
-        Ok(Outcome { webhooks: setup.webhooks, warnings, cors_origins: config.s3.cors_origins.clone(), settings })
+        Ok(Outcome {
+            webhooks: setup.webhooks,
+            brokers: setup.brokers,
+            warnings,
+            cors_origins: config.s3.cors_origins.clone(),
+            settings,
+        })
     }
 }

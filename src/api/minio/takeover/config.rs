@@ -1,13 +1,17 @@
 //! Converts what `mc admin config` has set to the equivalent environment variables. A single machine reads MinIO's
 //! files at each start, and a list of hosts stores their settings during the takeover.
 
+use onggi_cluster::metadata::notification::BROKER_KINDS;
 use serde_json::Value;
+
+use crate::operator::subsystems::{self, Treatment};
 
 /// Why MinIO's lists of extensions and media types have no effect.
 pub const COMPRESSION_BY_CONTENTS: &str = "Onggi compresses objects whose contents shrink, whatever their name or type";
 
 /// A target with one of these keys is in use, unless it is turned off.
 const ADDRESSES: [&str; 5] = ["endpoint", "endpoints", "url", "config_url", "server_addr"];
+const BROKER_ADDRESSES: [&str; 4] = ["url", "broker", "brokers", "address"];
 const WEBHOOK: [&str; 4] = ["enable", "endpoint", "auth_token", "client_cert"];
 const OPENID: [&str; 8] =
     ["config_url", "client_id", "client_secret", "claim_name", "claim_prefix", "role_policy", "scopes", "display_name"];
@@ -43,6 +47,16 @@ impl Config {
         config
     }
 
+    /// Keys that are refused also become variables, which stop startup.
+    fn add_broker(&mut self, subsystem: &str, target: &str, value: &dyn Fn(&str) -> String) {
+        for (key, default, treatment) in subsystems::keys_of(subsystem) {
+            let text = if key == "enable" { "on".to_owned() } else { value(key) };
+            if treatment != Treatment::Tuning && !text.is_empty() && text != default {
+                self.variables.push((subsystems::variable(&format!("{subsystem}:{target}"), key), text));
+            }
+        }
+    }
+
     fn add(&mut self, subsystem: &str, target: &str, pairs: &Value) {
         let value = |key: &str| {
             let pair = pairs.as_array().into_iter().flatten().find(|pair| pair["key"] == key);
@@ -50,6 +64,14 @@ impl Config {
         };
         let has = |keys: &[&str]| keys.iter().any(|key| !value(key).is_empty());
         let is_in_use = value("enable") == "on" || (value("enable") != "off" && has(&ADDRESSES));
+        if subsystem.strip_prefix("notify_").is_some_and(|kind| BROKER_KINDS.contains(&kind)) {
+            if value("enable") != "off" && has(&BROKER_ADDRESSES) {
+                self.add_broker(subsystem, target, &value);
+            } else if is_in_use {
+                self.ignored.push(format!("`{subsystem}:{target}` of `mc admin config` is not taken over"));
+            }
+            return;
+        }
         let keys: &[&str] = match subsystem {
             "site" => &["region"],
             "region" => &["name"],

@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn unsupported_or_invalid_rules_are_refused() {
         let created = format!("{QUEUE}<Event>s3:ObjectCreated:*</Event>");
-        let other_queue = created.replace("orders:webhook", "orders:kafka");
+        let other_queue = created.replace("orders:webhook", "orders:nsq");
         let many: String =
             (0..101).map(|number| filtered("s3:ObjectCreated:*", &affix("prefix", &format!("{number:03}")))).collect();
         for (rules, code, message) in [

@@ -88,7 +88,7 @@ fn parse_rule(rule: &Element) -> Result<NotificationRule> {
     let parsed = NotificationRule { id: parse_id(rule, "Id")?, arn, events, prefix, suffix };
     match parsed.target() {
         Some(_) => Ok(parsed),
-        None => Err(S3Error::invalid_argument("The ARN does not name a webhook", "Queue", &parsed.arn)),
+        None => Err(S3Error::invalid_argument("The ARN does not name a webhook or a broker", "Queue", &parsed.arn)),
     }
 }
 

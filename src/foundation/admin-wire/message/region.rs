@@ -1,5 +1,7 @@
 //! Messages about other regions.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -341,23 +343,31 @@ pub struct ComparedOutbox {
     pub next: Option<ObjectVersion>,
 }
 
-/// A webhook that receives the events of buckets.
+/// A webhook or a broker that receives the events of buckets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddNotificationTarget {
     /// The name of the target: 1 to 64 letters, digits, `-` or `_`.
     pub name: String,
-    /// The URL to which events are sent.
+    /// The URL to which events are sent. Its scheme is `http` or `https` for a webhook. For a broker, it is `amqp`,
+    /// `amqps`, `kafka`, `kafka+tls`, `mqtt`, `mqtts`, `nats`, `nats+tls`, `redis` or `rediss`.
     pub url: String,
-    /// A bearer token that is sent with each event.
+    /// A bearer token that is sent with each event, or the token for NATS.
     #[serde(default)]
     pub token: Option<String>,
+    /// The options of a broker, such as `topic`, `username` and `password`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub options: BTreeMap<String, String>,
 }
 
 impl Audited for AddNotificationTarget {
     fn audit_details(&self) -> Details {
-        let Self { name, url, token } = self;
-        vec![("name", shown(name)), ("host", shown(&url_host(url))), ("token", redacted(token))]
+        let Self { name, url, token, options } = self;
+        let mut details = vec![("name", shown(name)), ("host", shown(&url_host(url))), ("token", redacted(token))];
+        if !options.is_empty() {
+            details.push(("options", shown(&options.keys().cloned().collect::<Vec<_>>())));
+        }
+        details
     }
 }
 
@@ -366,10 +376,22 @@ pub struct NotificationTargets {
     pub targets: Vec<NotificationTarget>,
 }
 
-/// A webhook that receives the events of buckets.
+/// A webhook or a broker that receives the events of buckets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotificationTarget {
     pub name: String,
+    /// The name of a webhook, or `NAME:KIND` for a broker. Targets of different kinds can have the same name.
+    #[serde(default)]
+    #[schema(required)]
+    pub id: String,
+    /// `webhook`, `amqp`, `kafka`, `mqtt`, `nats` or `redis`.
+    #[serde(default)]
+    #[schema(required)]
+    pub kind: String,
+    /// The options of a broker, without secrets and certificates.
+    #[serde(default)]
+    #[schema(required)]
+    pub options: BTreeMap<String, String>,
     /// The ARN that refers to the target in the notification rules of buckets.
     pub arn: String,
     pub url: String,

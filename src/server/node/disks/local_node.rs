@@ -284,7 +284,12 @@ impl LocalNode {
         let comparison = RegionComparison::new(cluster.metadata(), Arc::new(region_client.clone()));
         let region = options::s3(&parts.config).region;
         let access_log_options = (region.clone(), parts.config.s3.access_log_delay);
-        let webhooks = Webhooks::new(options::target_endpoints(&parts.config), services.notifications.clone(), region)?;
+        let webhooks = Webhooks::new(
+            options::target_endpoints(&parts.config),
+            parts.config.notifications.ca.as_deref(),
+            services.notifications.clone(),
+            region,
+        )?;
         let callers = region_client.clone();
         let system = parts.system.clone();
         let ownership = options::s3(&parts.config).ownership;
