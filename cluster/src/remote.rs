@@ -10,6 +10,7 @@ mod types;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -40,6 +41,12 @@ pub trait RemoteStore: Send + Sync + 'static {
 
     /// The stream has exactly the bytes of the range, or ends with an error.
     fn get<'a>(&'a self, key: &'a str, options: &'a ReadOptions) -> RemoteFuture<'a, RemoteObject>;
+
+    /// Returns where a part lies in the multipart object with this ETag. Parts count from 1. Returns `None` if the remote
+    /// does not say, or has no such object.
+    fn part_range<'a>(&'a self, _key: &'a str, _etag: &'a str, _number: u16) -> RemoteFuture<'a, Option<Range<u64>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     fn put<'a>(&'a self, key: &'a str, options: &'a PutOptions, body: RemoteBody) -> RemoteFuture<'a, RemoteWritten>;
 

@@ -181,12 +181,17 @@ impl Error {
     pub(crate) fn from_read(error: onggi_cluster::Error) -> Self {
         match ExternalFault::from_error(&error) {
             Some(ExternalFault::Unreadable(reason)) => Self::LeftOut(reason.clone()),
-            Some(ExternalFault::Unavailable(_) | ExternalFault::Changed) | None => Self::Cluster(error),
+            _ => Self::Cluster(error),
         }
     }
 
+    /// Returns the fault of the store that still has the object, if that has caused the error.
+    pub fn external_fault(&self) -> Option<&ExternalFault> {
+        if let Self::Cluster(error) = self { ExternalFault::from_error(error) } else { None }
+    }
+
     pub(crate) fn is_changed_at_source(&self) -> bool {
-        matches!(self, Self::Cluster(error) if ExternalFault::from_error(error) == Some(&ExternalFault::Changed))
+        self.external_fault() == Some(&ExternalFault::Changed)
     }
 
     pub(super) fn unexpected(outcome: Outcome) -> Self {

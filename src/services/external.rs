@@ -3,24 +3,29 @@
 
 mod copy;
 mod import;
+mod verify;
 
 pub use copy::CopyResult;
-pub(crate) use copy::{DAMAGED_AT_SOURCE, Tap};
+pub(crate) use copy::Tap;
 pub use import::{ImportEncryption, ImportResult, NewObject, NewVersion};
 pub use onggi_cluster::metadata::key::BucketSpace;
 pub use onggi_cluster::metadata::object::external::query::ListedBody;
 pub use onggi_cluster::metadata::object::external::{BodyId, ExternalPart, ExternalTotals};
+pub(crate) use verify::{Verifier, WholeObject};
 
-use std::sync::{Arc, OnceLock};
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_cluster::DataClient;
 use onggi_cluster::data::ExternalSourceHandle;
-use onggi_cluster::id::{OwnerKey, UserId};
+use onggi_cluster::id::{OwnerKey, UserId, VersionId};
 use onggi_cluster::key_ring::KeyRing;
 use onggi_cluster::metadata::object::external::query::{self, FoundBody};
 use onggi_cluster::metadata::{bucket, bucket_range};
+use onggi_cluster::remote::Remotes;
+use parking_lot::Mutex;
 
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
@@ -39,11 +44,22 @@ pub struct ExternalService {
     observer: Arc<OnceLock<Box<dyn MismatchObserver>>>,
     /// Parts are replaced one at a time, so that the last part of a version is known to be the last.
     replacing_part: Arc<futures::lock::Mutex<()>>,
+    remotes: Remotes,
+    /// The objects at the sources of buckets that are being verified.
+    descriptions: Arc<Mutex<HashMap<VersionId, Weak<verify::Description>>>>,
 }
 
 impl ExternalService {
-    pub(crate) fn new(metadata: MetadataAccess, data: DataClient, keys: KeyRing) -> Self {
-        Self { metadata, data, keys, observer: Arc::default(), replacing_part: Arc::default() }
+    pub(crate) fn new(metadata: MetadataAccess, data: DataClient, keys: KeyRing, remotes: Remotes) -> Self {
+        Self {
+            metadata,
+            data,
+            keys,
+            observer: Arc::default(),
+            replacing_part: Arc::default(),
+            remotes,
+            descriptions: Arc::default(),
+        }
     }
 
     /// Sets the observer, unless there is one. Without one, a version whose ETag differs is not copied.
@@ -166,4 +182,4 @@ pub(crate) async fn find_body(
 }
 
 #[cfg(test)]
-mod external_test;
+pub(crate) mod external_test;

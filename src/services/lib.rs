@@ -165,15 +165,17 @@ impl Services {
         let key_ranges = KeyRangeService::new(metadata.clone());
         let client = metadata.clone();
         let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
-        let remotes = RemoteService::new(metadata.clone(), client.remotes(), master_key);
+        let places = remotes::Places::new(metadata.clone(), client.remotes(), membership.cluster_id());
+        let remotes = RemoteService::new(metadata.clone(), client.remotes(), places.clone(), master_key);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
         let read_events = ReadEventService::new(metadata.clone(), live_events.clone());
-        let external = ExternalService::new(metadata.clone(), data.clone(), encryption.key_ring());
+        let external = ExternalService::new(metadata.clone(), data.clone(), encryption.key_ring(), client.remotes());
         let sources = SourceService::new(
             metadata.clone(),
             data.clone(),
             client.remotes(),
+            places.clone(),
             external.clone(),
             options.source_calls,
         );
@@ -199,7 +201,7 @@ impl Services {
             backups,
             external,
             losses,
-            tiers: TierService::new(metadata.clone(), tiers, membership.cluster_id()),
+            tiers: TierService::new(metadata.clone(), tiers, places.clone(), membership.cluster_id()),
             master_keys: master_key.clone(),
             shares: ShareService::new(
                 drive.clone(),
@@ -221,7 +223,7 @@ impl Services {
             key_ranges,
             policies,
             outboxes: OutboxService::new(metadata.clone(), client),
-            replication: ReplicationService::new(metadata.clone()),
+            replication: ReplicationService::new(metadata.clone(), places),
             lifecycle: LifecycleService::new(metadata.clone(), options.lifecycle_day),
             notifications: NotificationService::new(metadata.clone(), master_key, read_events.clone()),
             live_events,

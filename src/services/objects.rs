@@ -31,6 +31,7 @@ use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::field::Field;
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord, ObjectTraits};
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::alias::VersionAlias;
@@ -61,6 +62,7 @@ use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, Tar
 use crate::objects::found::ContentReader;
 use crate::objects::found::{FoundObject, ObjectBytes};
 use crate::objects::from_source::AskSource;
+use crate::remotes::RouteProbe;
 use crate::sources::{SourceService, SourcedBucket};
 
 #[derive(Clone)]
@@ -321,6 +323,12 @@ impl ObjectService {
                 Ok(Some((version, is_latest, manifest, expiry, is_encrypted)))
             })
             .await?;
+        if in_bucket.found.is_none()
+            && let Some(probe) = RouteProbe::from_key(target.key.as_str())
+        {
+            let home = BucketSpace::new(in_bucket.owner, in_bucket.bucket.id).sibling(in_bucket.bucket.home_id());
+            return Err(self.sources.places.answer(probe, home, in_bucket.bucket.source).await);
+        }
         if in_bucket.found.is_none()
             && ask == AskSource::IfNeeded
             && let Some(bucket) = SourcedBucket::new(in_bucket.owner, &in_bucket.bucket)

@@ -2,27 +2,36 @@
 //! Invariant: a secret key leaves this module only sealed.
 
 mod address;
+mod comparison;
+mod places;
 mod trial;
 
 use std::sync::Arc;
 
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::limits;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::remote::{
     self, RemoteChange, RemoteId, RemoteRecord, RemoteSettings, RemoteUse, is_region, is_remote_name, seal_name,
 };
+use onggi_cluster::metadata::replication::{self, RefillOutbox};
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tier::{self, TierRecord};
+use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::remote::{RemoteStore, Remotes};
 use onggi_outbound::has_certificate;
+use parking_lot::Mutex;
 
-use crate::Secret;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
+use crate::{CredentialCheck, Secret};
+use places::conflict;
 
 pub use address::RemoteAddress;
+pub(crate) use places::{Places, Role, RouteProbe};
 
 /// The region of a remote that asks for no other.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -61,6 +70,8 @@ pub struct RemoteUpdate {
     pub authority: Option<Option<String>>,
     pub bytes_per_second: Option<Option<u64>>,
     pub is_read_only: Option<bool>,
+    /// Whether a new address is taken without comparing it with the old one.
+    pub skips_comparison: bool,
 }
 
 /// A remote, with what its test has found besides.
@@ -82,7 +93,9 @@ pub enum OnFailure {
 pub struct RemoteService {
     metadata: MetadataAccess,
     remotes: Remotes,
+    places: Places,
     secret_box: Arc<SecretBox>,
+    comparison: Arc<Mutex<Option<comparison::Unfinished>>>,
 }
 
 fn invalid(message: impl Into<String>) -> Error {
@@ -90,8 +103,8 @@ fn invalid(message: impl Into<String>) -> Error {
 }
 
 impl RemoteService {
-    pub(crate) fn new(metadata: MetadataAccess, remotes: Remotes, master_key: &MasterKeys) -> Self {
-        Self { metadata, remotes, secret_box: Arc::new(SecretBox::new(master_key)) }
+    pub(crate) fn new(metadata: MetadataAccess, remotes: Remotes, places: Places, master_key: &MasterKeys) -> Self {
+        Self { metadata, remotes, places, secret_box: Arc::new(SecretBox::new(master_key)), comparison: Arc::default() }
     }
 
     /// Returns all remotes, ordered by name.
@@ -123,8 +136,16 @@ impl RemoteService {
         if self.list().await?.iter().any(|other| other.name == name) {
             return Err(Error::Refused(Refusal::RemoteExists));
         }
-        let warnings = on_failure.apply(trial::run(&self.remotes, &mut record).await)?;
+        let warnings = on_failure.apply(self.test(&mut record).await)?;
         Ok(TestedRemote { record: self.store_new(record).await?, warnings })
+    }
+
+    async fn test(&self, record: &mut RemoteRecord) -> Result<Vec<String>, RemoteFault> {
+        let mut warnings = trial::run(&self.remotes, record).await?;
+        if self.places.is_this_cluster(record).await {
+            warnings.push("the remote is a bucket of this very cluster, so it is lost together with it".to_owned());
+        }
+        Ok(warnings)
     }
 
     /// Returns the record that `new` describes. It has no id yet.
@@ -157,28 +178,92 @@ impl RemoteService {
     /// Changes a remote. It is tested first, unless only its limit changes or it becomes read-only.
     pub async fn update(&self, name: &str, update: RemoteUpdate, on_failure: OnFailure) -> Result<TestedRemote> {
         let old = self.by_name(name).await?;
+        let skips_comparison = update.skips_comparison;
         let mut new = self.updated_record(&old, update)?;
         let with_old_limit = RemoteSettings { bytes_per_second: old.settings.bytes_per_second, ..new.settings.clone() };
         let mut warnings = Vec::new();
         if with_old_limit != old.settings || (old.is_read_only && !new.is_read_only) {
-            warnings = on_failure.apply(trial::run(&self.remotes, &mut new).await)?;
+            warnings = on_failure.apply(self.test(&mut new).await)?;
         }
-        if new.settings.endpoint != old.settings.endpoint
-            && !self.uses(old.id).await?.is_empty()
-            && let Err(fault) = trial::compare(&self.remotes, &old, &new, &self.tier_directories(old.id).await?).await
-        {
+        let refilled = match Box::pin(self.check_change(&old, &new, skips_comparison)).await {
+            Ok(refilled) => refilled,
+            Err(error) if on_failure == OnFailure::Refuse => return Err(error),
             // A source or a tier must never be read from a store that may lack its objects.
-            if on_failure == OnFailure::Refuse {
-                return Err(fault.into());
+            Err(error) => {
+                warnings.push(format!("the remote was not changed: {error}"));
+                return Ok(TestedRemote { record: old, warnings });
             }
-            warnings.push(format!("the remote was not changed: {fault}"));
-            return Ok(TestedRemote { record: old, warnings });
-        }
+        };
         if new != old {
             let RemoteRecord { id, revision, settings, is_read_only, .. } = new;
             self.commit(RemoteChange::UpdateRemote { remote: id, revision, settings, is_read_only }).await?;
         }
+        if let Some(home) = refilled {
+            self.refill_mirror(home, name).await.map_err(|error| {
+                conflict(format!(
+                    "the address was changed, but run `onggi admin remote resync` for its mirror: {error}"
+                ))
+            })?;
+        }
         Ok(TestedRemote { record: self.by_name(name).await?, warnings })
+    }
+
+    /// Checks that the remote can keep its roles. Returns the bucket whose mirror must be filled again.
+    async fn check_change(
+        &self,
+        old: &RemoteRecord,
+        new: &RemoteRecord,
+        skips_comparison: bool,
+    ) -> Result<Option<BucketSpace>> {
+        let has_moved = new.settings.endpoint != old.settings.endpoint;
+        let becomes_writable = old.is_read_only && !new.is_read_only;
+        if !has_moved && !becomes_writable {
+            return Ok(None);
+        }
+        let record = old.clone();
+        let roles = self.metadata.read_system(move |view| places::roles(view, &record)).await?;
+        let roles: Vec<Role> = roles.into_iter().map(|(role, _)| role).collect();
+        let mirrored = roles.iter().find_map(|role| if let Role::Mirror(home) = role { Some(*home) } else { None });
+        let has_tier = roles.contains(&Role::Tier);
+        let may_probe = has_moved && (mirrored.is_some() || has_tier);
+        let is_same_store =
+            !has_moved || (may_probe && matches!(self.places.share_place(new, &[old]).await[..], [Ok(true)]));
+        if !is_same_store || becomes_writable {
+            for role in &roles {
+                self.places.check(new, *role).await?;
+            }
+        }
+        if is_same_store {
+            return Ok(None);
+        }
+        if roles.iter().all(|role| matches!(role, Role::Mirror(_))) {
+            return Ok(mirrored);
+        }
+        if skips_comparison {
+            self.check_not_empty(new, &self.tier_directories(old.id).await?).await?;
+        } else if has_tier && !old.is_read_only {
+            return Err(conflict(format!(
+                "the new address is another store, or the old one does not answer. Stop the writes of the tier with `onggi \
+                 admin remote update {} --read-only`, copy its objects, and repeat this with `--writable`. If the old address \
+                 is gone, use `--skip-comparison`",
+                old.name
+            )));
+        } else {
+            self.compare(old, new).await?;
+        }
+        Ok(mirrored)
+    }
+
+    /// Queues all objects of a bucket for its mirror. Those that the mirror has are not sent.
+    async fn refill_mirror(&self, home: BucketSpace, name: &str) -> Result<()> {
+        let read = move |view: &dyn MetadataView| replication::query::replication(view, home.owner, home.bucket);
+        let rules = self.metadata.read_owner(home.owner, read).await?.unwrap_or_default();
+        let Some(known) = rules.destinations.iter().find(|known| known.destination.remote() == Some(name)) else {
+            return Ok(());
+        };
+        let refill = RefillOutbox::Begin { destination: known.id, with_replicas: true };
+        let change = OwnerChange::RefillOutbox { bucket: home.bucket, refill };
+        self.metadata.commit(&CredentialCheck::none(), home.owner, change).await.map(drop)
     }
 
     async fn tier_directories(&self, id: RemoteId) -> Result<Vec<String>> {
@@ -213,7 +298,7 @@ impl RemoteService {
     /// Tests a remote from this machine.
     pub async fn check(&self, name: &str) -> Result<TestedRemote> {
         let record = self.by_name(name).await?;
-        let warnings = trial::run(&self.remotes, &mut record.clone()).await?;
+        let warnings = self.test(&mut record.clone()).await?;
         Ok(TestedRemote { record, warnings })
     }
 

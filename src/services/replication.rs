@@ -21,10 +21,12 @@ use super::metadata_access::MetadataAccess;
 use super::name::BucketName;
 use crate::access::principal::Principal;
 use crate::objects::bucket_view;
+use crate::remotes::Places;
 
 #[derive(Clone)]
 pub struct ReplicationService {
     metadata: MetadataAccess,
+    places: Places,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -57,8 +59,8 @@ pub enum DestinationFault {
 }
 
 impl ReplicationService {
-    pub(super) fn new(metadata: MetadataAccess) -> Self {
-        Self { metadata }
+    pub(super) fn new(metadata: MetadataAccess, places: Places) -> Self {
+        Self { metadata, places }
     }
 
     /// Returns the bucket's replication rules, or `None` if it has none.

@@ -1,6 +1,7 @@
 //! The service for buckets with a source (docs/internals/source.md). This module has what its parts share. It authorizes
 //! nobody: callers have found the bucket for their principal, or act for an admin.
 
+mod ending;
 mod fetch;
 mod flight;
 mod job;
@@ -8,10 +9,13 @@ mod listing;
 mod lookup;
 mod manage;
 mod names;
+#[cfg(test)]
+mod source_test;
 
+pub use ending::{Ended, Ending};
 pub(crate) use flight::Flight;
 pub(crate) use listing::SourceQuery;
-pub use manage::{NewSource, SourceStatus};
+pub use manage::{FoundKeys, NewSource, SourceStatus};
 pub use onggi_cluster::metadata::source::SourcePhase;
 
 use std::collections::{HashMap, HashSet};
@@ -19,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, WeakShared};
+use onggi_cluster::data::ExternalFault;
 use onggi_cluster::id::{OwnerKey, VersionId};
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::bucket_range::query::holds;
@@ -33,6 +38,7 @@ use tokio::sync::mpsc;
 use crate::error::{Error, Result};
 use crate::external::ExternalService;
 use crate::metadata_access::MetadataAccess;
+use crate::remotes::Places;
 
 /// How long a call to the source may take, with its retries. It is shorter than the timeouts of clients.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -46,6 +52,7 @@ pub struct SourceService {
     metadata: MetadataAccess,
     data: DataClient,
     remotes: Remotes,
+    pub(crate) places: Places,
     external: ExternalService,
     calls: Arc<SourceCalls>,
     /// The fetches that clients have caused. `run_fetches` carries them out, so that they outlive their requests.
@@ -85,16 +92,40 @@ impl SourceService {
         metadata: MetadataAccess,
         data: DataClient,
         remotes: Remotes,
+        places: Places,
         external: ExternalService,
         calls: Arc<SourceCalls>,
     ) -> Self {
         let (queue, queued) = mpsc::channel(QUEUED_FETCHES_MAX);
-        Self { metadata, data, remotes, external, calls, queue, queued: Arc::new(tokio::sync::Mutex::new(queued)) }
+        Self {
+            metadata,
+            data,
+            remotes,
+            places,
+            external,
+            calls,
+            queue,
+            queued: Arc::new(tokio::sync::Mutex::new(queued)),
+        }
     }
 
     async fn list_source(&self, remote: RemoteId, options: &ListOptions) -> RemoteResult<ObjectPage> {
         let store = self.remotes.open(remote).await?;
         with_retries(|| store.list(options)).await
+    }
+
+    /// Like `list_source`, with the error that a client gets.
+    async fn list_page(&self, bucket: &SourcedBucket, options: &ListOptions) -> Result<ObjectPage> {
+        self.or_unavailable(bucket, self.list_source(bucket.source.remote, options).await).await
+    }
+
+    /// Converts any failure of a source to `Unavailable`, so that no client takes it for a missing object.
+    async fn or_unavailable<T>(&self, bucket: &SourcedBucket, result: RemoteResult<T>) -> Result<T> {
+        let error = match result {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        Err(Error::Cluster(ExternalFault::from_remote(&self.remotes, bucket.source.remote, error).await.into()))
     }
 
     /// Returns the names for which `test` holds, each tested in its key range. `names` must be sorted.
@@ -103,34 +134,41 @@ impl SourceService {
         F: Fn(&dyn MetadataView, OwnerKey, &BucketRecord, &str) -> onggi_cluster::Result<bool>,
         F: Copy + Send + Sync + 'static,
     {
+        let results = self.read_names(home, names, test).await?;
+        Ok(results.into_iter().filter(|(_, has_passed)| *has_passed).map(|(name, _)| name).collect())
+    }
+
+    /// Returns the result of `query` for each name, read in its key range. `names` must be sorted.
+    async fn read_names<T, F>(&self, home: BucketSpace, names: Vec<String>, query: F) -> Result<Vec<(String, T)>>
+    where
+        T: Send + 'static,
+        F: Fn(&dyn MetadataView, OwnerKey, &BucketRecord, &str) -> onggi_cluster::Result<T>,
+        F: Copy + Send + Sync + 'static,
+    {
         let names = Arc::new(names);
-        let mut selected = HashSet::new();
-        let mut tested = 0;
-        while let Some(first) = names.get(tested) {
+        let mut found = Vec::new();
+        while let Some(first) = names.get(found.len()) {
             let all = names.clone();
-            let start = tested;
+            let start = found.len();
             let read = self.metadata.read_name(home.into(), first, move |view, owner, range| {
                 let mut results = Vec::new();
                 for name in &all[start..] {
                     if !results.is_empty() && !holds(view, owner, range, name)? {
                         break;
                     }
-                    results.push(test(view, owner, range, name)?);
+                    results.push(query(view, owner, range, name)?);
                 }
                 Ok(results)
             });
             let Some(in_range) = read.await? else { break };
-            let results = in_range.found;
-            tested += results.len();
-            let passed = names[start..].iter().zip(results).filter(|(_, has_passed)| *has_passed);
-            selected.extend(passed.map(|(name, _)| name.clone()));
+            found.extend(names[start..].iter().cloned().zip(in_range.found));
         }
-        Ok(selected)
+        Ok(found)
     }
 }
 
 /// Makes a call that only reads, and repeats it after a failure that may pass at once.
-async fn with_retries<T, F>(call: impl Fn() -> F) -> RemoteResult<T>
+pub(crate) async fn with_retries<T, F>(call: impl Fn() -> F) -> RemoteResult<T>
 where
     F: Future<Output = RemoteResult<T>>,
 {
@@ -150,9 +188,8 @@ where
     }
 }
 
-/// Converts any failure of a source to `Unavailable`, so that no client takes it for a missing object.
-fn source_failed(error: RemoteError) -> Error {
-    unavailable(format!("the source of the bucket: {error}"))
+fn conflict(text: impl Into<String>) -> Error {
+    Error::Cluster(onggi_cluster::Error::new(ClusterErrorKind::Conflict, text))
 }
 
 fn unavailable(text: impl Into<String>) -> Error {

@@ -12,6 +12,7 @@ use onggi_cluster::{Error as ClusterError, ErrorKind as ClusterErrorKind};
 
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
+use crate::remotes::{Places, Role};
 
 pub use onggi_cluster::data::TierScan;
 pub use onggi_cluster::tiers::{TierGauges, TierStatus};
@@ -29,12 +30,13 @@ pub enum NewLocation {
 pub struct TierService {
     metadata: MetadataAccess,
     tiers: Tiers,
+    places: Places,
     cluster: ClusterId,
 }
 
 impl TierService {
-    pub(crate) fn new(metadata: MetadataAccess, tiers: Tiers, cluster: ClusterId) -> Self {
-        Self { metadata, tiers, cluster }
+    pub(crate) fn new(metadata: MetadataAccess, tiers: Tiers, places: Places, cluster: ClusterId) -> Self {
+        Self { metadata, tiers, places, cluster }
     }
 
     /// Returns all tiers with what depends on them, and asks their remotes.
@@ -66,7 +68,7 @@ impl TierService {
         Ok(self.tiers.current().await?.by_class(class).cloned())
     }
 
-    /// Creates the tier of a class, or ends its drain. It does not call the remote.
+    /// Creates the tier of a class, or ends its drain. The remote need not answer.
     pub async fn set(&self, class: StorageClass, location: &NewLocation) -> Result<()> {
         let location = self.resolve(class, location).await?;
         self.commit(TierChange::SetTier { class, location }).await
@@ -101,7 +103,10 @@ impl TierService {
                 "the remote is read-only: run `onggi admin remote update {} --writable` first",
                 record.name
             ))),
-            None => Ok(TierLocation::Remote { remote: record.id, cluster: self.cluster }),
+            None => {
+                self.places.check(&record, Role::Tier).await?;
+                Ok(TierLocation::Remote { remote: record.id, cluster: self.cluster })
+            }
         }
     }
 

@@ -247,6 +247,51 @@ def test_damaged_or_changed_bytes_are_neither_served_nor_kept(new_move, store):
     assert {key: here.get(key) for key in here.list_keys()} == bodies | {"changed": payload(2 * MIB), "packed": packed}
 
 
+@pytest.mark.parametrize("store", STORES)
+def test_damaged_bytes_of_a_multipart_object_are_neither_served_nor_kept(new_move, store):
+    move = new_move(store)
+    there, parts = move.remote.place, [payload(5 * MIB, 1), payload(6 * MIB, 2), payload(7, 3)]
+    upload = there.name("parts") | {"UploadId": there.s3.create_multipart_upload(**there.name("parts"))["UploadId"]}
+    sent = [{"PartNumber": n, "ETag": there.s3.upload_part(**upload, PartNumber=n, Body=part)["ETag"]} for n, part in enumerate(parts, 1)]
+    there.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": sent})
+    move.begin_on_demand()
+    move.remote.proxy.rule = lambda request: Fault.FLIP_RESPONSE if request.key == PREFIX + "parts" and not request.query else None
+    with pytest.raises((BotoCoreError, ClientError)):
+        move.here.get("parts")
+    move.remote.proxy.heal()
+    move.finish()
+    assert move.here.get("parts") == b"".join(parts)
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_an_object_below_the_key_of_another_is_not_lost(new_move, store, tmp_path):
+    """SeaweedFS lists `a` as `a/`, and has no ranges of it. No listing of MinIO shows the keys below `a/`."""
+    move = new_move(store)
+    bodies = {"a": payload(50 * KIB), "a/b": payload(2 * MIB), "a/b/c": b"c", "a/empty": b"", "z": b"z"}
+    for key, body in bodies.items():
+        move.remote.place.put(key, body)
+    status = move.command(move.remote.name, "--wait")
+    assert (status["warning"] is not None) == (store == "minio")
+    if store == "minio":
+        assert "--fetch" in status["warning"] and move.here.list_keys() == ["a", "z"]
+        (tmp_path / "keys").write_text("".join(f"{key}\n" for key in [*bodies, "nowhere"]))
+        move.command("--fetch", tmp_path / "keys")
+    move.finish()
+    listed = [entry["Key"] for entry in move.here.s3.list_objects_v2(Bucket=move.here.bucket)["Contents"]]
+    assert {key: move.here.get(key) for key in listed} == bodies
+
+
+def test_an_import_names_what_minio_hides_and_does_not_delete_it(new_move):
+    move = new_move("minio")
+    there, store = Place.create(move.remote.place.endpoint), move.remote.place.endpoint
+    words = ["import", store.url, "--bucket", there.bucket, "--to", move.server.endpoint.url, "--ca", move.server.endpoint.ca_file, "--delete"]
+    for key in ("a/b", "a"):
+        there.put(key, b"clay")
+        report = admin(move.server, *words, FROM_ACCESS_KEY=store.access_key, FROM_SECRET_KEY=store.secret_key)
+    assert Place(move.server.endpoint, there.bucket).list_keys() == ["a", "a/b"]
+    assert any("lists no key below" in note for note in report["notes"])
+
+
 def test_no_key_reads_another_object_of_the_source(new_move):
     """SeaweedFS takes keys for paths. The key of the remote may read more than the bucket's users should."""
     move = new_move("seaweedfs")

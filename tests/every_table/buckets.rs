@@ -243,7 +243,7 @@ async fn fill_sourced(bucket: &Bucket<'_>) {
     bucket.store.commit_system(SystemChange::ChangeRemote(add)).await;
     let remote = bucket.store.read_system(|view| remote::remote_by_name(view, "source")).await.unwrap().id;
     // A backup fails unless the source is complete.
-    let source = BucketSource { id: SourceId(1), remote, is_complete: true };
+    let source = BucketSource { id: SourceId(1), remote, is_complete: true, ignores_etags: false };
     bucket.set(BucketSetting::Source(SetSource { expected: None, source: Some(source) })).await;
     let job = SourceJob {
         user: bucket.user,

@@ -105,9 +105,21 @@ async fn the_key_the_limit_and_the_address_can_change() {
     let other = start_remote(&[]).await;
     let other_key = new_key(&other, &[]);
     let moved = ["update", "far", "--new-key", "--url", &format!("{}/cold", other.s3)];
+    assert_refused(&with_key(&node, &other_key, &moved), "Stop the writes of the tier");
+    let skipping = [&moved[..], &["--skip-comparison"]].concat();
+    assert_refused(&with_key(&node, &other_key, &skipping), "copy them there first");
+    node.admin_ok(&["remote", "update", "far", "--read-only"]);
     assert_refused(&with_key(&node, &other_key, &moved), "copy them there first");
     put_object(&other).await;
-    assert_done(&with_key(&node, &other_key, &moved));
+    assert_done(&with_key(&node, &other_key, &[&moved[..], &["--writable"]].concat()));
+    // Another name of the same store needs no comparison.
+    node.admin_ok(&[
+        "remote",
+        "update",
+        "far",
+        "--url",
+        &format!("{}/cold", other.s3.replace("127.0.0.1", "localhost")),
+    ]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,6 +140,7 @@ async fn a_new_address_needs_the_blobs_of_a_tier_and_not_its_marks() {
     put(&remote, &blob, b"clay").await;
     put(&other, &mark, b"").await;
 
+    node.admin_ok(&["remote", "update", "far", "--read-only"]);
     let key = new_key(&other, &[]);
     let moved = ["update", "far", "--new-key", "--url", &format!("{}/cold", other.s3)];
     assert_refused(&with_key(&node, &key, &moved), "copy them there first");

@@ -1,5 +1,7 @@
 //! Tests a bucket with a source. The source is a second server.
 
+mod places;
+
 use std::time::Duration;
 
 use aws_sdk_s3::Client;
@@ -51,11 +53,16 @@ impl Store {
     }
 
     fn add_remote_with(&self, name: &str, other: &Self, flags: &[&str]) {
-        let url = format!("{}/{BUCKET}", other.node.s3);
-        let arguments = [&["remote", "add", name, &url], flags].concat();
+        self.add_url(name, &format!("{}/{BUCKET}", other.node.s3), flags);
+    }
+
+    /// Returns the output of the command.
+    fn add_url(&self, name: &str, url: &str, flags: &[&str]) -> String {
+        let arguments = [&["remote", "add", name, url], flags].concat();
         let mut add = self.node.admin_command(ACCESS_KEY, SECRET_KEY, &arguments);
         let added = add.env("REMOTE_ACCESS_KEY", ACCESS_KEY).env("REMOTE_SECRET_KEY", SECRET_KEY).output().unwrap();
         assert!(added.status.success(), "{}", error_of(&added));
+        String::from_utf8(added.stdout).unwrap()
     }
 
     /// Gives the bucket a source whose job is paused.
@@ -187,6 +194,8 @@ async fn objects_are_served_from_the_source_and_kept() {
     {
         assert_eq!(new.status(method, path).await, StatusCode::SERVICE_UNAVAILABLE, "{path}");
     }
+    let refused = String::from_utf8(s3(&new.node, Method::GET, "/jars/unread", b"").await.body().to_vec()).unwrap();
+    assert!(refused.contains("the remote old,") && !refused.contains(&old.node.s3), "{refused}");
     new.put("written", b"here").await;
     new.delete("unread").await;
     assert_eq!(new.status(Method::GET, "/unread").await, StatusCode::NOT_FOUND);
@@ -235,7 +244,8 @@ async fn local_changes_win_in_a_divided_bucket_and_the_job_fetches_the_rest() {
     assert!(new.refusal(&["remote", "source", BUCKET, "--end"]).contains("further objects"));
     new.source(&["--wait"]);
     old.node.kill();
-    new.source(&["--end"]);
+    assert!(new.refusal(&["remote", "source", BUCKET, "--end"]).contains("cannot look for late writes"));
+    new.source(&["--end", "--lose-late-writes"]);
     new.node.admin_ok(&["remote", "remove", "old"]);
     assert_eq!(new.list(None, 1000).await, [&keys[..], &["late"]].concat());
     assert_eq!([new.get("b/2").await, new.get("c").await, new.get("late").await], [&b"b/2"[..], b"new", b"late"]);
@@ -277,8 +287,6 @@ async fn a_lock_at_the_source_holds_before_the_object_is_fetched() {
 async fn a_bucket_is_empty_only_without_the_objects_of_its_source() {
     let old = Store::with_keys(&["only"]).await;
     let new = Store::with_keys(&[]).await;
-    new.add_remote("itself", &new);
-    assert!(new.refusal(&["remote", "source", BUCKET, "itself"]).contains("this very bucket"));
     let new = new.take_from(&old);
     new.source(&["--end", "--force"]);
     assert_eq!(new.status(Method::GET, "/only").await, StatusCode::NOT_FOUND);
@@ -355,7 +363,7 @@ async fn an_import_gives_no_source_to_a_bucket_whose_objects_would_hide_newer_on
 }
 
 #[tokio::test]
-async fn a_key_that_minio_refuses_is_found_at_the_source() {
+async fn a_key_that_minio_refuses_is_found_at_the_source_but_only_after_authorization() {
     let old = Store::with_keys(&["odd//key"]).await;
     let folder = TempDir::new().unwrap();
     let data_dir = folder.path().join("data");
@@ -365,6 +373,17 @@ async fn a_key_that_minio_refuses_is_found_at_the_source() {
     command.env("MINIO_ROOT_USER", ACCESS_KEY).env("MINIO_ROOT_PASSWORD", SECRET_KEY).env("HOME", folder.path());
     command.env("ONGGI_REMOTES_ALLOWED_NETWORKS", "127.0.0.0/8");
     let new = Store::with_bucket(Node::run(command, &data_dir.join(".onggi")), false).await.take_from(&old);
+    let requests = async || {
+        let metrics = get(&old.node, &format!("{}/metrics", old.node.web)).await.unwrap();
+        let lines = String::from_utf8_lossy(metrics.body()).into_owned();
+        lines.lines().filter(|line| line.starts_with("onggi_s3_requests_total")).collect::<String>()
+    };
+    let before = requests().await;
+    let anonymous = get(&new.node, &format!("{}/jars/odd//key", new.node.s3)).await.unwrap();
+    assert_eq!(anonymous.status(), StatusCode::FORBIDDEN);
+    assert!(!before.is_empty() && requests().await == before, "the source was asked");
     assert_eq!(new.get("odd//key").await, b"odd//key");
+    assert_eq!(new.status(Method::GET, "/odd//other").await, StatusCode::NOT_FOUND);
+    new.source(&["--end", "--force"]);
     assert_eq!(new.status(Method::GET, "/odd//other").await, StatusCode::BAD_REQUEST);
 }

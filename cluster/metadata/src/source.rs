@@ -21,6 +21,8 @@ pub struct BucketSource {
     pub remote: RemoteId,
     /// Whether the job has found everything fetched. Backups read it.
     pub is_complete: bool,
+    /// Whether an admin has said that the source's ETags do not follow from the bytes, although they look like MD5s.
+    pub ignores_etags: bool,
 }
 
 /// Says that a key's object at this source was deleted here.
@@ -83,6 +85,8 @@ pub struct SourceProgress {
     pub failed: u64,
     /// The latest failure. It is empty once a pass has finished without one.
     pub problem: String,
+    /// Whether the source is a store that lists no key below the key of another object.
+    pub hides_nested_keys: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
@@ -101,6 +105,9 @@ pub enum SourcePhase {
     /// The source is being removed from the bucket, with its marks.
     #[tag(4)]
     Ending,
+    /// An admin has asked for the end. The source ends after one more pass, unless that pass finds a late write.
+    #[tag(5)]
+    LastPass,
 }
 
 /// A pass through the listing of the source.

@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use crate::data::ContentStream;
 use crate::error::{Error, ErrorKind};
 use crate::metadata::object::external::ExternalBody;
-use crate::remote::Remotes;
+use crate::remote::{RemoteError, RemoteId, Remotes};
 
 pub type ExternalStream = BoxStream<'static, Result<Bytes, ExternalFault>>;
 
@@ -45,9 +45,20 @@ pub enum ExternalFault {
     /// The source of a bucket has replaced or deleted the object since its record was made.
     #[error("the object has changed at the source of its bucket")]
     Changed,
+    /// The source of a bucket has failed. Clients see the name of its remote, but not the cause, which has its address.
+    #[error("the source of the bucket, which is the remote {remote}: {cause}")]
+    SourceFailed { remote: String, cause: String },
+    #[error("the bytes from the source of the bucket do not match their ETag or their checksum")]
+    Damaged,
 }
 
 impl ExternalFault {
+    /// Converts any failure of the source of a bucket, so that no client takes it for a missing object.
+    pub async fn from_remote(remotes: &Remotes, id: RemoteId, error: RemoteError) -> Self {
+        let remote = remotes.record(id).await.map_or_else(|_| id.0.to_string(), |record| record.name);
+        Self::SourceFailed { remote, cause: error.message }
+    }
+
     /// Returns the fault of the source, if it has caused the error.
     pub fn from_error(error: &Error) -> Option<&Self> {
         std::error::Error::source(error)?.downcast_ref()
@@ -57,7 +68,10 @@ impl ExternalFault {
 impl From<ExternalFault> for Error {
     fn from(fault: ExternalFault) -> Self {
         let kind = match fault {
-            ExternalFault::Unavailable(_) | ExternalFault::Changed => ErrorKind::Unavailable,
+            ExternalFault::Unavailable(_)
+            | ExternalFault::Changed
+            | ExternalFault::SourceFailed { .. }
+            | ExternalFault::Damaged => ErrorKind::Unavailable,
             ExternalFault::Unreadable(_) => ErrorKind::Corrupt,
         };
         Self::from_source(kind, fault)

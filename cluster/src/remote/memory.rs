@@ -4,6 +4,7 @@
 mod bucket;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -176,6 +177,13 @@ impl MemoryRemote {
         self.state().bucket.damage(key);
     }
 
+    /// Changes the latest version of a key in place, without a call.
+    pub fn alter(&self, key: &str, change: impl FnOnce(&mut MemoryObject)) {
+        if let Ok(object) = self.state().bucket.find(key, None) {
+            change(object);
+        }
+    }
+
     /// Returns how often the function of `RemoteStore` with this name was called.
     pub fn calls(&self, name: &str) -> u64 {
         self.state().calls.get(name).copied().unwrap_or(0)
@@ -284,6 +292,10 @@ impl RemoteStore for MemoryRemote {
             let second = if state.happens(chance) { Err(broken()) } else { Ok(second) };
             Ok(RemoteObject { head: object.head, range, body: Box::pin(stream::iter([Ok(first), second])) })
         }))
+    }
+
+    fn part_range<'a>(&'a self, key: &'a str, etag: &'a str, number: u16) -> RemoteFuture<'a, Option<Range<u64>>> {
+        Box::pin(self.call("part_range", move |state| Ok(state.bucket.part_range(key, etag, number))))
     }
 
     fn put<'a>(&'a self, key: &'a str, options: &'a PutOptions, body: RemoteBody) -> RemoteFuture<'a, RemoteWritten> {

@@ -1,5 +1,6 @@
 //! A client that passes on reads, and refuses every change.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::metadata::object::Pairs;
@@ -42,6 +43,10 @@ impl RemoteStore for ReadOnly {
 
     fn get<'a>(&'a self, key: &'a str, options: &'a ReadOptions) -> RemoteFuture<'a, RemoteObject> {
         self.store.get(key, options)
+    }
+
+    fn part_range<'a>(&'a self, key: &'a str, etag: &'a str, number: u16) -> RemoteFuture<'a, Option<Range<u64>>> {
+        self.store.part_range(key, etag, number)
     }
 
     fn tags<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> RemoteFuture<'a, Pairs> {

@@ -9,7 +9,7 @@ use md5::{Digest, Md5};
 
 use crate::error::Result;
 use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::{ObjectHeaders, Pairs};
+use crate::metadata::object::{Checksum, ObjectHeaders, Pairs};
 use crate::remote::RemoteResult;
 
 pub type RemoteStream = BoxStream<'static, RemoteResult<Bytes>>;
@@ -22,6 +22,8 @@ pub struct ReadOptions {
     pub if_match: Option<String>,
     /// It must not be empty. It is cut at the end of the object.
     pub range: Option<Range<u64>>,
+    /// Whether to ask for `RemoteHead::checksum`.
+    pub wants_checksum: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +41,10 @@ pub struct RemoteHead {
     pub storage_class: Option<String>,
     /// Whether the remote says that it encrypts the object, so that the ETag may be no MD5.
     pub is_encrypted: bool,
+    /// Whether it does so with a key of a key service or of the client. Unlike with SSE-S3, the ETag is then no MD5.
+    pub has_own_key: bool,
+    /// The checksum of the whole object or of its parts, if it was asked for and the remote has one.
+    pub checksum: Option<Checksum>,
     /// Stores tell it only to a key that may read retention and legal holds.
     pub lock: ObjectLock,
 }
@@ -116,6 +122,8 @@ pub struct ObjectPage {
     pub next: Option<String>,
     /// Whether the store lists folder by folder, as if the slash came before all other characters. SeaweedFS does.
     pub is_by_folder: bool,
+    /// Whether no listing of the store shows `a/b` while it has an object `a`. MinIO is such a store.
+    pub hides_nested_keys: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -126,6 +134,16 @@ pub struct ListedObject {
     /// By the remote's clock.
     pub modified_ms: u64,
     pub storage_class: Option<String>,
+    /// Whether the slash at the end of `key` is not part of the object's key. SeaweedFS lists an object `a` as `a/` once
+    /// it has an object `a/b`.
+    pub is_listed_as_folder: bool,
+}
+
+impl ListedObject {
+    /// Returns the key under which the object can be read. A listing continues after `key`.
+    pub fn real_key(&self) -> &str {
+        if self.is_listed_as_folder { self.key.trim_end_matches('/') } else { &self.key }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,9 @@
 //! The S3 request behind each call of `RemoteStore`.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use futures::TryStreamExt;
 use http::{Method, StatusCode};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::remote::{
@@ -23,6 +25,9 @@ impl Client {
         let mut call = self.object(method, key)?.query_if("versionId", options.version.as_deref());
         if let Some(etag) = &options.if_match {
             call = call.header("if-match", headers::quoted_etag(etag));
+        }
+        if options.wants_checksum {
+            call = call.header("x-amz-checksum-mode", "ENABLED".to_owned());
         }
         match &options.range {
             Some(range) if range.is_empty() => Err(headers::invalid_range()),
@@ -64,6 +69,31 @@ impl Client {
         Ok(RemoteObject { head, range, body })
     }
 
+    /// Asks with HEAD, and then with GET, because SeaweedFS names the range only then.
+    async fn find_part(&self, key: &str, etag: &str, number: u16) -> RemoteResult<Option<Range<u64>>> {
+        for method in [Method::HEAD, Method::GET] {
+            let call = self.object(method, key)?.query("partNumber", &number.to_string());
+            let response = self.exchange(call).await?;
+            if matches!(response.status().as_u16(), 400 | 404 | 405 | 416 | 501) {
+                return Ok(None);
+            }
+            if !response.status().is_success() {
+                return Err(self.error_from(response, true).await);
+            }
+            let head = response.headers();
+            if !headers::counts_parts_of(head, etag) {
+                return Ok(None);
+            }
+            if let Some(range) = headers::content_range(head) {
+                return Ok(Some(range));
+            }
+            if etag.ends_with("-1") {
+                return Ok(Some(0..headers::content_length(head)?));
+            }
+        }
+        Ok(None)
+    }
+
     async fn send_upload(&self, call: Call, body: RemoteBody) -> RemoteResult<RemoteWritten> {
         let response = self.send(call.upload(body)).await?;
         Ok(RemoteWritten { etag: headers::etag(response.headers())?, version: headers::version(response.headers()) })
@@ -91,12 +121,33 @@ impl Client {
     }
 
     async fn list_objects(&self, options: &ListOptions) -> RemoteResult<ObjectPage> {
-        let page = self.list_page(options).await?;
+        let mut page = self.list_page(options).await?;
         let is_empty = page.objects.is_empty() && page.prefixes.is_empty();
         if !is_empty && self.merges_slashes(&options.prefix).await? {
             return Ok(ObjectPage { is_by_folder: page.is_by_folder, ..ObjectPage::default() });
         }
+        if page.is_by_folder {
+            for object in &mut page.objects {
+                let is_doubtful = object.bytes > 0 && object.key.ends_with('/');
+                object.is_listed_as_folder = is_doubtful && self.breaks_off(&object.key).await?;
+            }
+        }
         Ok(page)
+    }
+
+    /// Returns whether a GET of the key ends before its first byte. SeaweedFS ends it so for `a/`, if the bytes that it
+    /// lists under that key are those of `a`.
+    async fn breaks_off(&self, key: &str) -> RemoteResult<bool> {
+        let options = ReadOptions::default();
+        let first = match self.get_object(key, &options).await {
+            Ok(mut object) => object.body.try_next().await,
+            Err(error) => Err(error),
+        };
+        match first {
+            Err(error) if error.kind == RemoteErrorKind::Unavailable => Ok(true),
+            Err(error) if matches!(error.kind, RemoteErrorKind::Throttled | RemoteErrorKind::Unreachable) => Err(error),
+            _ => Ok(false),
+        }
     }
 
     /// Returns whether the store ignores a doubled slash in this prefix. SeaweedFS lists the object `a/b` as `a//b` for
@@ -126,6 +177,7 @@ impl Client {
         page.is_by_folder = headers::text(response.headers(), "server")
             .is_some_and(|name| name.starts_with("SeaweedFS"))
             || !page.objects.is_sorted_by(|one, next| one.key <= next.key);
+        page.hides_nested_keys = headers::is_minio(response.headers());
         Ok(page)
     }
 
@@ -180,6 +232,10 @@ impl RemoteStore for Client {
         Box::pin(self.get_object(key, options))
     }
 
+    fn part_range<'a>(&'a self, key: &'a str, etag: &'a str, number: u16) -> RemoteFuture<'a, Option<Range<u64>>> {
+        Box::pin(self.find_part(key, etag, number))
+    }
+
     fn put<'a>(&'a self, key: &'a str, options: &'a PutOptions, body: RemoteBody) -> RemoteFuture<'a, RemoteWritten> {
         Box::pin(async move {
             let call = self.object(Method::PUT, key)?.headers(headers::for_object(options));
@@ -197,7 +253,7 @@ impl RemoteStore for Client {
     fn tags<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> RemoteFuture<'a, Pairs> {
         Box::pin(async move {
             let call = self.object(Method::GET, key)?.query("tagging", "").query_if("versionId", version);
-            documents::tags(self.document(call, "Tagging").await?.body())
+            self.tagging(call).await?.as_ref().map_or(Ok(Pairs::new()), documents::tags)
         })
     }
 

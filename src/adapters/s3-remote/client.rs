@@ -271,7 +271,28 @@ impl Client {
     /// Sends a request whose response is a document with the root element `root`.
     pub async fn document(&self, call: Call, root: &str) -> RemoteResult<Response<Element>> {
         let stall = call.stall;
-        let (head, body) = self.send(call).await?.into_parts();
+        self.parse_document(self.send(call).await?, root, stall).await
+    }
+
+    /// Sends a request for the tags of an object. Returns `None` if the remote says with an error that there are none.
+    pub async fn tagging(&self, call: Call) -> RemoteResult<Option<Element>> {
+        let response = self.exchange(call).await?;
+        if response.status().is_success() {
+            return Ok(Some(self.parse_document(response, "Tagging", STALL).await?.into_body()));
+        }
+        let (head, body) = response.into_parts();
+        let document = documents::parse(&self.collect(body, STALL).await?);
+        let error = ErrorResponse::new(&head, document.as_ref());
+        if error.is_without_tags() { Ok(None) } else { Err(self.refused(&error, true)) }
+    }
+
+    async fn parse_document(
+        &self,
+        response: Response<Incoming>,
+        root: &str,
+        stall: Duration,
+    ) -> RemoteResult<Response<Element>> {
+        let (head, body) = response.into_parts();
         match documents::parse(&self.collect(body, stall).await?) {
             Some(document) if document.name == root => Ok(Response::from_parts(head, document)),
             // A slow call sends its status before it fails.

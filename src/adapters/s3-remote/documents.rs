@@ -61,6 +61,7 @@ pub fn object_page(document: &Element, prefix: &str, options: &ListOptions) -> R
             etag: bare_etag(entry.text("ETag").unwrap_or_default()),
             modified_ms: time_ms(entry, "LastModified").ok_or_else(|| lacks("LastModified"))?,
             storage_class: entry.text("StorageClass").filter(|class| !class.is_empty()).map(str::to_owned),
+            is_listed_as_folder: false,
         });
     }
     for entry in document.children("CommonPrefixes") {

@@ -61,6 +61,11 @@ impl ErrorResponse {
         RemoteError::new(self.kind(needs_existing_key), text.trim_end_matches([' ', ':']))
     }
 
+    /// Returns whether this is how some stores say that an object has no tags.
+    pub fn is_without_tags(&self) -> bool {
+        matches!(self.code.as_str(), "NoSuchTagSet" | "NoSuchTagSetError")
+    }
+
     fn kind(&self, needs_existing_key: bool) -> Kind {
         match (self.code.as_str(), self.status.as_u16()) {
             ("NoSuchKey" | "NoSuchVersion", _) => Kind::NotFound,

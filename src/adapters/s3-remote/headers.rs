@@ -8,13 +8,25 @@ use base64::engine::general_purpose::STANDARD;
 use http::response::Parts;
 use http::{HeaderMap, StatusCode};
 use onggi_cluster::metadata::object::lock::{ObjectLock, Retention, RetentionMode};
-use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
+use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs};
 use onggi_cluster::remote::{PutOptions, ReadOptions, RemoteError, RemoteErrorKind, RemoteHead, RemoteResult};
 use onggi_formats::http::encoded_word;
 use onggi_formats::http::timestamp::{parse_http_date, parse_iso_8601};
 use onggi_formats::percent::segment;
 
 const METADATA_PREFIX: &str = "x-amz-meta-";
+const CHECKSUM_HEADERS: [(&str, ChecksumAlgorithm); 10] = [
+    ("x-amz-checksum-crc32", ChecksumAlgorithm::Crc32),
+    ("x-amz-checksum-crc32c", ChecksumAlgorithm::Crc32c),
+    ("x-amz-checksum-crc64nvme", ChecksumAlgorithm::Crc64Nvme),
+    ("x-amz-checksum-sha1", ChecksumAlgorithm::Sha1),
+    ("x-amz-checksum-sha256", ChecksumAlgorithm::Sha256),
+    ("x-amz-checksum-sha512", ChecksumAlgorithm::Sha512),
+    ("x-amz-checksum-md5", ChecksumAlgorithm::Md5),
+    ("x-amz-checksum-xxhash64", ChecksumAlgorithm::XxHash64),
+    ("x-amz-checksum-xxhash3", ChecksumAlgorithm::XxHash3),
+    ("x-amz-checksum-xxhash128", ChecksumAlgorithm::XxHash128),
+];
 
 /// Returns the value of a header, as UTF-8 or else as Latin-1.
 pub fn text(headers: &HeaderMap, name: &str) -> Option<String> {
@@ -116,6 +128,7 @@ pub fn parse_object(head: &Parts, options: &ReadOptions) -> RemoteResult<(Remote
         return Err(RemoteError::new(RemoteErrorKind::Unsupported, message));
     }
     let modified = text(headers, "last-modified").as_deref().and_then(parse_http_date);
+    let checksum = if options.wants_checksum { parse_checksum(headers, etag.contains('-')) } else { None };
     let head = RemoteHead {
         bytes,
         etag,
@@ -125,9 +138,44 @@ pub fn parse_object(head: &Parts, options: &ReadOptions) -> RemoteResult<(Remote
         tag_count: text(headers, "x-amz-tagging-count").and_then(|count| count.parse().ok()),
         storage_class: text(headers, "x-amz-storage-class"),
         is_encrypted: headers.keys().any(|name| name.as_str().starts_with("x-amz-server-side-encryption")),
+        has_own_key: headers.contains_key("x-amz-server-side-encryption-customer-algorithm")
+            || text(headers, "x-amz-server-side-encryption").is_some_and(|kind| kind != "AES256"),
+        checksum,
         lock: parse_lock(headers)?,
     };
     Ok((head, range))
+}
+
+/// Returns `None` also if the response does not tell a checksum of the parts from one of the whole object, as Garage's.
+fn parse_checksum(headers: &HeaderMap, has_parts: bool) -> Option<Checksum> {
+    let (algorithm, encoded) =
+        CHECKSUM_HEADERS.into_iter().find_map(|(name, algorithm)| Some((algorithm, text(headers, name)?)))?;
+    let kind = match text(headers, "x-amz-checksum-type").as_deref() {
+        _ if encoded.contains('-') => ChecksumType::Composite,
+        Some("COMPOSITE") => ChecksumType::Composite,
+        Some("FULL_OBJECT") => ChecksumType::FullObject,
+        _ if has_parts => return None,
+        _ => ChecksumType::FullObject,
+    };
+    let value = STANDARD.decode(encoded.split('-').next()?).ok()?;
+    (value.len() == algorithm.value_bytes()).then_some(Checksum { algorithm, kind, value })
+}
+
+/// Returns whether a response has the ETag of a multipart object, and counts as many parts as that ETag does.
+pub fn counts_parts_of(headers: &HeaderMap, expected: &str) -> bool {
+    let count = text(headers, "x-amz-mp-parts-count");
+    etag(headers).is_ok_and(|etag| etag == expected)
+        && expected.rsplit_once('-').is_some_and(|(_, parts)| Some(parts) == count.as_deref())
+}
+
+pub fn content_range(headers: &HeaderMap) -> Option<Range<u64>> {
+    Some(parse_content_range(&text(headers, "content-range")?)?.0)
+}
+
+/// A proxy may have replaced the header `Server`.
+pub fn is_minio(headers: &HeaderMap) -> bool {
+    text(headers, "server").is_some_and(|name| name.starts_with("MinIO"))
+        || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining"))
 }
 
 fn parse_lock(headers: &HeaderMap) -> RemoteResult<ObjectLock> {

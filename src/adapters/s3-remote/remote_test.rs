@@ -276,3 +276,11 @@ async fn the_bodies_of_a_machine_share_its_part_of_the_limit() {
     stream::select(body(), body()).try_collect::<Vec<_>>().await.unwrap();
     assert_eq!(start.elapsed().as_secs(), 9);
 }
+
+#[tokio::test]
+async fn no_such_tag_set_means_that_an_object_has_no_tags() {
+    let (store, _) = serve(&[error(404, "NoSuchTagSet"), error(404, "NoSuchKey"), error(404, "NoSuchBucket")]).await;
+    assert_eq!(store.tags("k", None).await, Ok(Vec::new()));
+    assert_eq!(kind(store.tags("k", None).await), Some(Kind::NotFound));
+    assert_eq!(kind(store.tags("k", None).await), Some(Kind::Misconfigured));
+}

@@ -5,6 +5,7 @@ use http::header::{ALLOW, LAST_MODIFIED, RETRY_AFTER};
 use http::{HeaderName, HeaderValue};
 use onggi_admission::Overload;
 use onggi_cluster::client::NeedsUpgrade;
+use onggi_cluster::data::ExternalFault;
 use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::object::VersionRecord;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -294,7 +295,19 @@ fn from_error_kind(error: &Error) -> S3Error {
             reply.message = message.into();
             reply
         }
-        ErrorKind::Unavailable => retry_later(ErrorCode::ServiceUnavailable),
+        ErrorKind::Unavailable => {
+            let mut reply = retry_later(ErrorCode::ServiceUnavailable);
+            match error.external_fault() {
+                Some(ExternalFault::SourceFailed { remote, .. }) => {
+                    reply.message = format!("The source of this bucket, the remote {remote}, is not available.").into();
+                }
+                Some(ExternalFault::Damaged) => {
+                    reply.message = "The source of this bucket has sent bytes that fail their verification.".into();
+                }
+                _ => {}
+            }
+            reply
+        }
         ErrorKind::Overloaded => retry_later(ErrorCode::SlowDown),
         ErrorKind::Full => S3Error::new(ErrorCode::InsufficientStorage),
         // The client must check whether the write happened. An operator cannot do anything about it.

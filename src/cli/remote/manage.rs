@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use onggi_admin::message::{AddRemote, Remote, RemoteList, UpdateRemote};
-use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::https::{AdminClient, Refused};
 use onggi_cli_support::output;
 use onggi_formats::percent::segment;
 use onggi_formats::text;
@@ -44,6 +44,9 @@ pub enum ManageCommand {
         /// Allow writes and deletes. After a restore, first make sure that the original store no longer runs
         #[arg(long, conflicts_with = "read_only")]
         writable: bool,
+        /// Do not compare the new address with the old one, which may be gone. What it lacks can no longer be read
+        #[arg(long, requires = "url")]
+        skip_comparison: bool,
         #[command(flatten)]
         options: RemoteOptions,
     },
@@ -101,7 +104,7 @@ pub async fn run(client: &AdminClient, command: ManageCommand, json: bool) -> Re
         ManageCommand::Check { name } => {
             print_remote(&client.post(&format!("{}/check", path(&name)), &json!({})).await?, "works", json)
         }
-        ManageCommand::Update { name, url, new_key, no_remote_ca, writable, options } => {
+        ManageCommand::Update { name, url, new_key, no_remote_ca, writable, skip_comparison, options } => {
             let (access_key, secret_key) = new_key.then(key_from_variables).transpose()?.unzip();
             let request = UpdateRemote {
                 url,
@@ -112,13 +115,32 @@ pub async fn run(client: &AdminClient, command: ManageCommand, json: bool) -> Re
                 remove_limit: matches!(options.bandwidth, Some(Quota::None)),
                 region: options.region,
                 read_only: (options.read_only || writable).then_some(options.read_only),
+                skip_comparison,
             };
             ensure!(request != UpdateRemote::default(), "say what to change, for example with `--new-key`");
-            print_remote(&client.patch(&path(&name), &request).await?, "was changed", json)
+            print_remote(&update(client, &path(&name), &request).await?, "was changed", json)
         }
         ManageCommand::Remove { name } => {
             client.delete(&path(&name)).await?;
             output::done(json, &format!("remote {name} was removed; its objects stay where they are"))
+        }
+    }
+}
+
+/// Repeats the request for as long as its comparison of the two addresses advances.
+async fn update(client: &AdminClient, path: &str, request: &UpdateRemote) -> Result<Remote> {
+    let mut progress = String::new();
+    loop {
+        let error = match client.patch(path, request).await {
+            Ok(remote) => return Ok(remote),
+            Err(error) => error,
+        };
+        match error.downcast_ref::<Refused>() {
+            Some(refused) if request.url.is_some() && refused.status.as_u16() == 503 && refused.message != progress => {
+                progress.clone_from(&refused.message);
+                eprintln!("{progress}");
+            }
+            _ => return Err(error),
         }
     }
 }

@@ -43,7 +43,7 @@ impl Import<'_> {
             self.admin.post::<Remote>("/remotes", &add).await.context("its remote")?;
         }
         let note = format!("its objects follow from the remote {name}; `onggi admin remote source` shows the progress");
-        let source = SetSource { remote: name, paused: self.arguments.paused, first_only: true };
+        let source = SetSource { remote: name, paused: self.arguments.paused, first_only: true, ignore_etags: None };
         self.admin
             .put::<BucketSource>(&format!("/sources/{}", segment(bucket.name)), &source)
             .await

@@ -249,7 +249,16 @@ impl Import<'_> {
                 self.report.record_outcome("the KMS key", directory.create_named_key(admin).await)?;
             }
         }
-        for name in self.bucket_names().await? {
+        let names = self.bucket_names().await?;
+        if let Some(first) = names.first()
+            && self.ceph.is_none()
+            && self.from.hides_nested_keys(first).await
+        {
+            let note = "it lists no key below the key of another object, such as `a/b` beside `a`. If there are any, import \
+                its directories instead";
+            self.report.note("MinIO", note);
+        }
+        for name in names {
             if self.report.needs_bucket(&name) {
                 self.report.record_outcome(&name, self.import_bucket(&name).await)?;
                 self.report.finish_bucket(&name)?;
@@ -472,6 +481,11 @@ impl Import<'_> {
         {
             // Lists the key again, so that nothing is deleted just because a listing was in an unusual order.
             source_side = Listing::new(from, bucket.source, bucket.has_versions).versions_of_key(key).await?;
+            if source_side.is_empty() && self.from.has_unlisted(bucket.source, key).await? {
+                self.report
+                    .note(&format!("{}/{key}", bucket.source), "the source has it, but does not list it, so it stays");
+                return Ok(());
+            }
         }
         let (pairs, surplus) = pair_up(&source_side, &target_side);
         let mut outcome = Ok(());

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use http::Method;
-use onggi_cli_support::store::{Call, Store, unless_missing};
+use http::{HeaderMap, Method};
+use onggi_cli_support::store::{Call, Store, status_of, unless_missing};
 use onggi_formats::http::xml_reader::Element;
 
 use crate::directory::{Directory, Walk};
@@ -54,10 +54,25 @@ impl<'a> Source<'a> {
     /// may be allowed little else.
     pub async fn is_minio(self, bucket: &str) -> Result<bool> {
         let Self::Store(store) = self else { return Ok(true) };
-        let headers = store.headers(get(bucket, "policy")).await?;
-        let has_server_header = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
-        // A proxy may have replaced the `Server` header.
-        Ok(has_server_header || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining")))
+        Ok(is_from_minio(&store.headers(get(bucket, "policy")).await?))
+    }
+
+    /// Returns whether the listings leave out `a/b` while there is an object `a`, as those of a running MinIO do.
+    pub async fn hides_nested_keys(self, bucket: &str) -> bool {
+        let Self::Store(store) = self else { return false };
+        store.headers(get(bucket, "versioning")).await.is_ok_and(|headers| is_from_minio(&headers))
+    }
+
+    /// Returns whether the store returns an object that its listing lacks.
+    pub async fn has_unlisted(self, bucket: &str, key: &str) -> Result<bool> {
+        let Self::Store(store) = self else { return Ok(false) };
+        if !key.contains('/') || key.ends_with('/') {
+            return Ok(false);
+        }
+        match store.headers(Call::object(Method::HEAD, bucket, key)).await {
+            Err(error) if matches!(status_of(&error), Some(400 | 404 | 405)) => Ok(false),
+            answer => answer.map(|_| true),
+        }
     }
 
     /// Returns a setting that is in XML, parsed.
@@ -95,6 +110,12 @@ impl Keys<'_> {
             Self::Directory(walk) => walk.take(key).await,
         }
     }
+}
+
+fn is_from_minio(headers: &HeaderMap) -> bool {
+    let has_server_header = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
+    // A proxy may have replaced the `Server` header.
+    has_server_header || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining"))
 }
 
 fn get(bucket: &str, setting: &str) -> Call {

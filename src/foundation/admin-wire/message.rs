@@ -55,7 +55,7 @@ pub use region::{
 };
 pub use remote::{AddRemote, Remote, RemoteList, UpdateRemote};
 pub use setup::{AppliedSetup, ApplySetup};
-pub use source::{BucketSource, SetSource, SourceState};
+pub use source::{BucketSource, FetchKeys, FetchedKeys, SetSource, SourceState};
 pub use status::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safety, Scrub, Status, Sweep};
 pub use status::{describe_losses, describe_survival};
 pub use storage_class::SetBucketClass;

@@ -24,10 +24,9 @@ use onggi_cluster::{ContentStream, DataKey, ErrorKind as ClusterErrorKind};
 
 use crate::CredentialCheck;
 use crate::error::{BoxError, Error, ErrorKind, Result};
-use crate::external::{ExternalService, find_body};
+use crate::external::{ExternalService, Verifier, WholeObject, find_body};
 use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 
-pub(crate) const DAMAGED_AT_SOURCE: &str = "the bytes from the source of the bucket do not match their ETag";
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
 /// Sees the pieces of a body on their way to its copy. The range is the place of the body in its version.
@@ -49,7 +48,7 @@ pub enum CopyResult {
 impl ExternalService {
     /// Copies one body in, even if it was left out. After an error the body is as it was, or copied.
     pub async fn copy(&self, bucket: BucketSpace, id: &BodyId) -> Result<CopyResult> {
-        match Box::pin(self.copy_body(bucket, id, ReadPurpose::Copy, None)).await {
+        match Box::pin(self.copy_body(bucket, id, ReadPurpose::Copy, None, &mut None)).await {
             Err(error) if error.kind() == ErrorKind::Full => Ok(CopyResult::StoreFull),
             result => result,
         }
@@ -68,8 +67,9 @@ impl ExternalService {
         if let Some(reason) = bodies.iter().find_map(|listed| listed.left_out.clone()) {
             return Err(Error::LeftOut(reason));
         }
+        let mut verifier = None;
         for listed in bodies {
-            match self.copy_body(bucket, &listed.id, ReadPurpose::Serve, None).await? {
+            match self.copy_body(bucket, &listed.id, ReadPurpose::Serve, None, &mut verifier).await? {
                 CopyResult::LeftOut(reason) => return Err(Error::LeftOut(reason)),
                 CopyResult::SourceUnavailable(reason) => {
                     return Err(Error::Cluster(ExternalFault::Unavailable(reason).into()));
@@ -90,12 +90,15 @@ impl ExternalService {
         self.settle(owner, SettleBody { body: *body, sealed_key: version.options.sealed_key, result }).await.map(drop)
     }
 
+    /// `carried` is passed from one piece of an object at the source of its bucket to the next. Every fault of such a
+    /// source is an error.
     pub(crate) async fn copy_body(
         &self,
         bucket: BucketSpace,
         id: &BodyId,
         purpose: ReadPurpose,
         tap: Option<Tap<'_>>,
+        carried: &mut Option<Verifier>,
     ) -> Result<CopyResult> {
         let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
         let Some((owner, FoundBody { version, etag, content: Content::External { body }, bytes, .. })) = found else {
@@ -114,23 +117,34 @@ impl ExternalService {
             None => None,
         };
         let settle = |result| SettleBody { body: body.clone(), sealed_key: sealed_key.clone(), result };
+        let mut verifier = carried.take().filter(|verifier| verifier.position() == body.offset);
+        // `apply` compares an ETag that is the MD5 of this one body.
+        if verifier.is_none() && body.remote.is_some() && !body.is_etag_md5 {
+            verifier = Box::pin(self.verifier_at(bucket, &body, bytes, own_key.as_ref())).await?;
+        }
         let mut pieces = self.source().read(&body, 0..body.sealed_bytes.unwrap_or(bytes), purpose);
         if let Some(tap) = tap {
             pieces = tap(body.offset..body.offset + bytes, pieces);
         }
         let stored = match body.sealed_bytes {
             Some(_) => self.store_sealed(owner, pieces, bytes).await,
-            None => self.store(owner, pieces, body.is_encrypted, own_key).await,
+            None => self.store(owner, pieces, body.is_encrypted, own_key.clone()).await,
         };
         let reason = match stored {
             Ok(ReceivedBody { content, md5, .. }) => {
+                if let Some(verifier) = &mut verifier
+                    && let Err(error) = verifier.read(self.read_stored(own_key.as_ref(), &content.content, bytes)).await
+                {
+                    self.data.discard_staged(&content.content);
+                    return Err(Error::Cluster(error));
+                }
                 let on_tier = match purpose {
                     ReadPurpose::Copy => self.move_to_remote(owner, &content, version.options.storage_class).await,
                     ReadPurpose::Serve => None,
                 };
                 let content = on_tier.as_ref().map_or(content, |copy| copy.content.clone());
                 // With a key of the client or a named key, an ETag is never an MD5. That of a bucket's source is
-                // compared by `apply`.
+                // compared above, or by `apply`.
                 let is_compared = body.sealed_bytes.is_none() && sealed_key.is_none() && body.remote.is_none();
                 let has_parts = body.id.part > 0;
                 let _held = if is_compared && has_parts { Some(self.replacing_part.lock().await) } else { None };
@@ -154,14 +168,18 @@ impl ExternalService {
                 match self.settle(owner, settle(BodyResult::Copied { content, md5 })).await {
                     // The bytes may have been damaged on their way.
                     Err(Error::Refused(Refusal::ChecksumMismatch)) if body.remote.is_some() => {
-                        return Ok(CopyResult::SourceUnavailable(DAMAGED_AT_SOURCE.to_owned()));
+                        return Err(Error::Cluster(ExternalFault::Damaged.into()));
                     }
                     Err(Error::Refused(Refusal::ChecksumMismatch)) => "its data does not match its ETag".to_owned(),
+                    Ok(CopyResult::Copied) => {
+                        *carried = verifier;
+                        return Ok(CopyResult::Copied);
+                    }
                     result => return result,
                 }
             }
             Err(Error::LeftOut(reason)) => shortened(reason),
-            Err(error) if error.is_changed_at_source() => return Err(error),
+            Err(error) if body.remote.is_some() => return Err(error),
             Err(Error::Cluster(error)) if ExternalFault::from_error(&error).is_some() => {
                 return Ok(CopyResult::SourceUnavailable(error.to_string()));
             }
@@ -171,6 +189,51 @@ impl ExternalService {
             return Ok(CopyResult::LeftOut(reason));
         }
         self.settle(owner, settle(BodyResult::LeftOut { reason })).await
+    }
+
+    /// Returns a verifier that has seen the stored pieces before `body`. A piece in the middle gets none, so that the
+    /// earlier pieces are read only once however often the copy is interrupted.
+    async fn verifier_at(
+        &self,
+        bucket: BucketSpace,
+        body: &ExternalBody,
+        bytes: u64,
+        own_key: Option<&DataKey>,
+    ) -> Result<Option<Verifier>> {
+        let id = body.id.clone();
+        let read = self.metadata.read_name(bucket.into(), &body.id.key, move |view, owner, range| {
+            let found = object::query::version(view, owner, range.id, &id.key, VersionSelector::Id(id.version))?;
+            let Some(VersionKind::Object(stored)) = found.map(|(record, _)| record.kind) else { return Ok(None) };
+            let earlier = match stored.content {
+                Content::Parts { bucket, upload: upload_id } if id.part > 1 => {
+                    upload::query::parts(view, owner, bucket, upload_id, 0, usize::from(id.part - 1))?
+                }
+                _ => Vec::new(),
+            };
+            let ignores_etag = range.source.is_some_and(|source| source.ignores_etags);
+            Ok(Some((WholeObject { etag: stored.etag, bytes: stored.bytes, ignores_etag }, earlier)))
+        });
+        let (object, earlier) = read.await?.and_then(|in_range| in_range.found).ok_or(Error::Vanished)?;
+        if body.offset > 0 && body.offset + bytes < object.bytes {
+            return Ok(None);
+        }
+        let stored_bytes: u64 =
+            earlier.iter().filter(|part| part.content.external().is_none()).map(|part| part.bytes).sum();
+        if stored_bytes != body.offset {
+            return Err(Error::Vanished);
+        }
+        let Some(mut verifier) = self.verifier(body, object).await? else { return Ok(None) };
+        for part in earlier {
+            verifier.read(self.read_stored(own_key, &part.content, part.bytes)).await?;
+        }
+        Ok(Some(verifier))
+    }
+
+    fn read_stored(&self, own_key: Option<&DataKey>, content: &Content, bytes: u64) -> ContentStream {
+        match own_key {
+            Some(key) => self.data.read_with(Some(key), content, bytes, 0..bytes),
+            None => self.data.read(content, bytes, 0..bytes),
+        }
     }
 
     /// Moves a blob that is not committed yet to the remote of its class, so that the bodies of that class need no
@@ -233,10 +296,7 @@ impl ExternalService {
         if !matches!(content, Content::Blob { .. }) {
             return Ok(received);
         }
-        let mut stored = match &own_key {
-            Some(key) => self.data.read_with(Some(key), content, bytes, 0..bytes),
-            None => self.data.read(content, bytes, 0..bytes),
-        };
+        let mut stored = self.read_stored(own_key.as_ref(), content, bytes);
         let checksum = received.checksum.as_ref().ok_or(Error::Hashing)?;
         let mut hasher = ChecksumHasher::new(checksum.algorithm);
         while let Some(piece) = stored.try_next().await? {

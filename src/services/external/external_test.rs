@@ -44,7 +44,7 @@ fn data(range: Range<u64>) -> Vec<u8> {
 
 /// Has the same bytes under every locator. It checks for its fault before each piece.
 #[derive(Default)]
-struct Source(Arc<Mutex<Option<ExternalFault>>>);
+pub(crate) struct Source(Arc<Mutex<Option<ExternalFault>>>);
 
 impl ExternalSource for Source {
     fn read(&self, _locator: &Bytes, range: Range<u64>, _purpose: ReadPurpose) -> ExternalStream {
@@ -92,7 +92,7 @@ async fn whole(bytes: ObjectBytes) -> Vec<u8> {
 }
 
 /// Starts an empty store.
-async fn start(source: Arc<Source>) -> (Cluster, Services) {
+pub(crate) async fn start(source: Arc<Source>) -> (Cluster, Services) {
     let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
     let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
     let options = EngineOptions::new("/external".into());

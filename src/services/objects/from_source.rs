@@ -4,17 +4,15 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::BoxFuture;
-use md5::{Digest, Md5};
+use futures::{TryStreamExt, stream};
 use onggi_cluster::ContentStream;
-use onggi_cluster::data::ExternalFault;
 use onggi_cluster::metadata::lifecycle::LifecycleRecord;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 
 use super::{Deletion, ObjectService};
 use crate::error::{Error, Result};
-use crate::external::DAMAGED_AT_SOURCE;
+use crate::external::{Verifier, WholeObject};
 use crate::metadata_access::InBucket;
 use crate::sources::{Flight, SourcedBucket};
 use crate::{FoundObject, ObjectBytes, ObjectTarget, Principal};
@@ -82,38 +80,48 @@ impl ObjectService {
         range: Range<u64>,
     ) -> BoxFuture<'a, Result<ObjectBytes>> {
         Box::pin(async move {
-            let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), None).await?;
-            let read = self.content.sharing(flight).read_with(own_key, &found.stored(), range.clone()).await;
-            match (read, SourcedBucket::new(found.owner, &found.bucket)) {
+            match (self.read_verified(flight, found, range).await, SourcedBucket::new(found.owner, &found.bucket)) {
                 (Err(error), Some(bucket)) if error.is_changed_at_source() => {
                     self.sources.refresh(&bucket, found.key.as_str(), found.version).await?;
                     Err(Error::Vanished)
                 }
-                (Ok(bytes), _) if is_verifiable(found, &range) => verified(bytes, found.object.etag.md5, range.end),
                 (read, _) => read,
             }
         })
     }
+
+    /// Withholds the last piece of a whole object unless it passes. The fetch verifies only its own copy, but a reader may
+    /// get its bytes from several responses.
+    async fn read_verified(&self, flight: Flight, found: &FoundObject, range: Range<u64>) -> Result<ObjectBytes> {
+        let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), None).await?;
+        let verifier = if range == (0..found.object.bytes) { self.verifier(found).await? } else { None };
+        let bytes = self.content.sharing(flight).read_with(own_key, &found.stored(), range).await?;
+        let Some(mut verifier) = verifier else { return Ok(bytes) };
+        verifier.update(bytes.first.clone()).await?;
+        let rest =
+            bytes.rest.map(|rest| -> ContentStream { Box::pin(stream::try_unfold((rest, verifier), next_piece)) });
+        Ok(ObjectBytes { first: bytes.first, rest })
+    }
+
+    /// Returns `None` if all bytes are here, and so were verified. The last piece of an object is the last to arrive.
+    async fn verifier(&self, found: &FoundObject) -> Result<Option<Verifier>> {
+        let last_number = found.manifest.as_ref().and_then(|manifest| manifest.parts.last()).map(|(number, _)| *number);
+        let last_part = match last_number {
+            Some(number) => self.parts(found, number.saturating_sub(1), 1).await?.pop(),
+            None => None,
+        };
+        let content = last_part.as_ref().map_or(&found.object.content, |part| &part.content);
+        let Some(body) = content.external() else { return Ok(None) };
+        let ignores_etag = found.bucket.source.is_some_and(|source| source.ignores_etags);
+        let object = WholeObject { etag: found.object.etag, bytes: found.object.bytes, ignores_etag };
+        Ok(self.external.verifier(body, object).await?)
+    }
 }
 
-fn is_verifiable(found: &FoundObject, range: &Range<u64>) -> bool {
-    *range == (0..found.object.bytes) && found.object.content.external().is_some_and(|body| body.is_etag_md5)
-}
+type VerifiedRead = (ContentStream, Verifier);
 
-/// Withholds the last piece of a whole object unless its MD5 is right. The fetch verifies only its own copy, but a reader
-/// may get its bytes from several responses.
-fn verified(bytes: ObjectBytes, expected: [u8; 16], size: u64) -> Result<ObjectBytes> {
-    let mut md5 = Md5::new();
-    let mut left = size;
-    let mut check = move |piece: Bytes| -> onggi_cluster::Result<Bytes> {
-        md5.update(&piece);
-        left = left.saturating_sub(piece.len() as u64);
-        if left == 0 && !piece.is_empty() && md5.finalize_reset()[..] != expected {
-            return Err(ExternalFault::Unavailable(DAMAGED_AT_SOURCE.to_owned()).into());
-        }
-        Ok(piece)
-    };
-    let first = check(bytes.first)?;
-    let rest = bytes.rest.map(|rest| -> ContentStream { Box::pin(rest.map(move |piece| check(piece?))) });
-    Ok(ObjectBytes { first, rest })
+async fn next_piece((mut pieces, mut verifier): VerifiedRead) -> onggi_cluster::Result<Option<(Bytes, VerifiedRead)>> {
+    let Some(piece) = pieces.try_next().await? else { return Ok(None) };
+    verifier.update(piece.clone()).await?;
+    Ok(Some((piece, (pieces, verifier))))
 }

@@ -10,6 +10,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{
     After, ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter,
 };
+use onggi_cluster::metadata::source::query::needs_source;
 use onggi_cluster::metadata::upload::query::{ListUploads, UploadPage};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{bucket, upload};
@@ -123,9 +124,9 @@ impl ListingService {
         Ok(at_source.merge_versions(own, limit))
     }
 
-    /// Returns whether exactly this key has a version, here or at the bucket's source. It authorizes nobody, because the
-    /// answer decides which key a request is authorized for.
-    pub async fn has_key(&self, bucket: &BucketName, key: &str) -> Result<bool> {
+    /// Returns whether exactly this key has a version, or may have one at the bucket's source. It authorizes nobody,
+    /// because the answer decides which key a request is authorized for. It therefore does not ask the source.
+    pub async fn may_have_key(&self, bucket: &BucketName, key: &str) -> Result<bool> {
         let name = bucket.as_str().to_owned();
         let owner = self
             .metadata
@@ -135,20 +136,13 @@ impl ListingService {
             })
             .await?;
         let Some(owner) = owner else { return Ok(false) };
-        let read = || {
-            let bucket = BucketRef::Name { owner, name: bucket.as_str().to_owned() };
-            let wanted = key.to_owned();
-            self.metadata.read_name(bucket, key, move |view, owner, bucket| {
-                Ok(bucket_view::version(view, owner, bucket, &wanted, VersionSelector::Latest)?.is_some())
-            })
-        };
-        let Some(in_range) = read().await? else { return Ok(false) };
-        if in_range.found {
-            return Ok(true);
-        }
-        let Some(sourced) = SourcedBucket::new(in_range.owner, &in_range.bucket) else { return Ok(false) };
-        Box::pin(self.sources.resolve(&sourced, key, VersionSelector::Latest)).await?;
-        Ok(read().await?.is_some_and(|in_range| in_range.found))
+        let bucket = BucketRef::Name { owner, name: bucket.as_str().to_owned() };
+        let wanted = key.to_owned();
+        let read = self.metadata.read_name(bucket, key, move |view, owner, bucket| {
+            Ok(bucket_view::version(view, owner, bucket, &wanted, VersionSelector::Latest)?.is_some()
+                || needs_source(view, owner, bucket, &wanted, VersionSelector::Latest)?)
+        });
+        Ok(read.await?.is_some_and(|in_range| in_range.found))
     }
 
     /// Lists multipart uploads in progress, by key and then by age.

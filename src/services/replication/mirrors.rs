@@ -4,6 +4,7 @@
 
 use onggi_cluster::id::{BucketId, UserId};
 use onggi_cluster::metadata::bucket::{self, BucketRecord};
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::remote::{self, RemoteRecord};
@@ -18,6 +19,7 @@ use crate::access::credential_check::CredentialCheck;
 use crate::error::{Error, Result};
 use crate::name::BucketName;
 use crate::objects::bucket_view;
+use crate::remotes::Role;
 use crate::replication::{DestinationFault, ReplicationService};
 
 /// The role of a configuration that an admin's command has begun. Roles have no effect.
@@ -158,6 +160,7 @@ impl ReplicationService {
             return Err(DestinationFault::ReadOnlyRemote(remote.name).into());
         }
         let RuledBucket { user, record, rules } = bucket;
+        self.places.check(&remote, Role::Mirror(BucketSpace::for_user(*user, record.id))).await?;
         // A rule that names the remote already has sent its objects to an earlier remote of this name.
         if let Some(known) = rules.destinations.iter().find(|known| known.destination.remote() == Some(name)) {
             let refill = RefillOutbox::Begin { destination: known.id, with_replicas: true };

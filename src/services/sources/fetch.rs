@@ -17,7 +17,7 @@ use super::flight::{Flight, FlightWriter};
 use super::lookup::PIECE_BYTES;
 use super::{QUEUED_FETCHES_MAX, SourceCalls, SourceService, SourcedBucket, unavailable};
 use crate::error::{Error, Result};
-use crate::external::{BucketSpace, CopyResult, ListedBody, Tap};
+use crate::external::{BucketSpace, CopyResult, ListedBody, Tap, Verifier};
 use crate::objects::found::FoundObject;
 
 /// Objects up to this size have a lane of their own, so that they never wait for a long copy.
@@ -151,11 +151,20 @@ impl SourceService {
                 own.writer.copied_to(u64::MAX);
                 return Ok(());
             }
+            let mut verifier = None;
             for body in bodies {
-                match self.copy_body(own, bucket.home, &body).await {
+                match self.copy_body(own, bucket.home, &body, &mut verifier).await {
                     Err(error) if error.is_changed_at_source() => {
                         self.refresh(bucket, key, own.version).await?;
                         break;
+                    }
+                    // The damage may be in a piece that is here already, or the version was adopted while ETags counted.
+                    Err(error)
+                        if error.external_fault() == Some(&ExternalFault::Damaged)
+                            && (body.id.part > 0 || bucket.source.ignores_etags) =>
+                    {
+                        self.refresh(bucket, key, own.version).await?;
+                        return Err(error);
                     }
                     copied => copied?,
                 }
@@ -164,14 +173,25 @@ impl SourceService {
         Err(unavailable("the source does not return the object that it describes"))
     }
 
-    async fn copy_body(&self, own: &OwnFlight, home: BucketSpace, body: &ListedBody) -> Result<()> {
+    async fn copy_body(
+        &self,
+        own: &OwnFlight,
+        home: BucketSpace,
+        body: &ListedBody,
+        verifier: &mut Option<Verifier>,
+    ) -> Result<()> {
         let mut end = 0;
         let tap: Tap<'_> = Box::new(|range, pieces| {
             end = range.end;
             own.writer.tap(range, pieces)
         });
-        let copied = Box::pin(self.external.copy_body(home, &body.id, ReadPurpose::Serve, Some(tap))).await?;
-        let fault = match copied {
+        let copied = Box::pin(self.external.copy_body(home, &body.id, ReadPurpose::Serve, Some(tap), verifier)).await;
+        if let Some(fault) = copied.as_ref().err().and_then(Error::external_fault)
+            && *fault != ExternalFault::Changed
+        {
+            own.writer.fail(fault.clone());
+        }
+        let fault = match copied? {
             CopyResult::Copied => {
                 own.writer.copied_to(end);
                 return Ok(());

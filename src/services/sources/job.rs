@@ -17,19 +17,21 @@ use onggi_cluster::metadata::limits::FOREIGN_PROBLEM_BYTES;
 use onggi_cluster::metadata::object::external;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::source::{
-    BucketSource, SetSource, SourceId, SourceJob, SourcePhase, SourceProgress, query,
+    BucketSource, SetSource, SourceId, SourceJob, SourcePass, SourcePhase, SourceProgress, query,
 };
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_cluster::remote::{ListOptions, ListedObject};
+use onggi_cluster::remote::{ListOptions, ListedObject, ObjectPage};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::ending::LastPage;
 use super::lookup::lacks_null_version;
-use super::{SourceService, SourcedBucket, source_failed, unavailable};
+use super::{SourceService, SourcedBucket, unavailable};
 use crate::CredentialCheck;
 use crate::error::{Error, Result};
 use crate::external::BucketSpace;
+use crate::remotes::Role;
 
 /// How often the leader looks for jobs that are new or have changed.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -146,7 +148,7 @@ impl SourceService {
         if !has_work(&job) {
             return Ok(Next::Idle);
         }
-        self.set_complete(&bucket, false).await?;
+        self.set_complete(&bucket, job.progress.phase == SourcePhase::LastPass).await?;
         // The semaphore is never closed.
         let _turn = turns.acquire().await;
         let mut run = Run { service: self, bucket: &bucket, progress: job.progress.clone(), stored: job };
@@ -177,14 +179,14 @@ impl SourceService {
         &self,
         bucket: &SourcedBucket,
         after: Option<String>,
-    ) -> Result<Option<Vec<ListedObject>>> {
+    ) -> Result<Option<ObjectPage>> {
         let mut options = ListOptions { start_after: after, ..ListOptions::default() };
         for _ in 0..EMPTY_PAGES_MAX {
-            let mut page = self.list_source(bucket.source.remote, &options).await.map_err(source_failed)?;
+            let mut page = self.list_page(bucket, &options).await?;
             // The empty key is the folder of the remote's prefix.
             page.objects.retain(|object| !object.key.is_empty() && Some(&object.key) != options.start_after.as_ref());
             if !page.objects.is_empty() {
-                return Ok(Some(page.objects));
+                return Ok(Some(page));
             }
             if page.next.is_none() {
                 return Ok(None);
@@ -196,7 +198,7 @@ impl SourceService {
 
     /// Returns the keys whose objects are not adopted or not copied yet.
     pub(super) async fn missing_keys(&self, bucket: &SourcedBucket, page: &[ListedObject]) -> Result<HashSet<String>> {
-        let mut keys: Vec<String> = page.iter().map(|object| object.key.clone()).collect();
+        let mut keys: Vec<String> = page.iter().map(|object| object.real_key().to_owned()).collect();
         keys.sort_unstable();
         self.select_names(bucket.home, keys, is_missing).await
     }
@@ -220,7 +222,7 @@ fn has_work(job: &SourceJob) -> bool {
     match job.progress.phase {
         SourcePhase::Complete => false,
         SourcePhase::Ending => true,
-        SourcePhase::Counting | SourcePhase::Fetching | SourcePhase::Checking => !job.is_paused,
+        SourcePhase::Counting | SourcePhase::Fetching | SourcePhase::Checking | SourcePhase::LastPass => !job.is_paused,
     }
 }
 
@@ -238,9 +240,20 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn next_page(&mut self) -> Result<Next> {
+        if self.progress.phase == SourcePhase::LastPass {
+            return self.next_last_page().await;
+        }
+        // A source that was set without a test, or at the same time as another, may lead back to its bucket.
+        if self.progress.phase == SourcePhase::Counting && self.progress.pass.after.is_none() {
+            let remote =
+                self.service.remotes.record(self.bucket.source.remote).await.map_err(onggi_cluster::Error::from)?;
+            self.service.places.check_route(&remote, Role::Source(self.bucket.home)).await?;
+        }
         let Some(page) = self.service.next_objects(self.bucket, self.progress.pass.after.clone()).await? else {
             return self.end_pass().await;
         };
+        self.progress.hides_nested_keys = page.hides_nested_keys;
+        let page = page.objects;
         if self.progress.failed + self.progress.pass.failed.objects == 0 {
             self.progress.problem.clear();
         }
@@ -252,8 +265,8 @@ impl Run<'_> {
         // The results are taken in order, so that the saved position passes no object that is still being copied.
         let mut results = FuturesOrdered::new();
         for object in &page {
-            let is_missing = missing.contains(&object.key);
-            results.push_back(bring(self.service, self.bucket, &limits, &object.key, is_missing).boxed());
+            let is_missing = missing.contains(object.real_key());
+            results.push_back(bring(self.service, self.bucket, &limits, object.real_key(), is_missing).boxed());
         }
         let mut failures = 0;
         let mut saved_at = Instant::now();
@@ -266,7 +279,7 @@ impl Run<'_> {
                 Ok(is_fetched) => pass.fetched += u64::from(is_fetched),
                 Err(error) => {
                     failures += 1;
-                    self.note_failure(&object.key, object.bytes, &error);
+                    self.note_failure(object.real_key(), object.bytes, &error);
                 }
             }
             if failures == PAGE_FAILURES_MAX {
@@ -277,6 +290,20 @@ impl Run<'_> {
                 saved_at = Instant::now();
             }
         }
+        Ok(Next::Continue)
+    }
+
+    /// After a failure, the pass continues at the same key.
+    async fn next_last_page(&mut self) -> Result<Next> {
+        let page = self.service.next_last_page(self.bucket, &mut self.progress.pass).await?;
+        self.progress.problem = shortened(&page.objection().unwrap_or_default());
+        self.progress.phase = match page {
+            LastPage::More => return Ok(Next::Continue),
+            LastPage::Finished => SourcePhase::Ending,
+            LastPage::NewObject => SourcePhase::Checking,
+            LastPage::ChangedObject(_) => SourcePhase::Complete,
+        };
+        self.progress.pass = SourcePass::default();
         Ok(Next::Continue)
     }
 
@@ -359,7 +386,8 @@ mod tests {
         let view = MemoryView::default();
         let mut range = BucketRecord::new(BucketId(1), "b".to_owned(), 0);
         assert!(is_missing(&view, owner, &range, "k").is_err());
-        range.source = Some(BucketSource { id: SourceId(1), remote: RemoteId(1), is_complete: false });
+        range.source =
+            Some(BucketSource { id: SourceId(1), remote: RemoteId(1), is_complete: false, ignores_etags: false });
         assert!(is_missing(&view, owner, &range, "k").unwrap());
     }
 }

@@ -21,7 +21,7 @@ use onggi_cluster::remote::{ListOptions, ListedObject};
 
 use super::lookup::{etag_of, origin_of};
 use super::names::{NameQuery, Names};
-use super::{SourceService, SourcedBucket, source_failed};
+use super::{SourceService, SourcedBucket};
 use crate::error::Result;
 
 /// The most pages of the source for one page of a listing. If all their keys were deleted here, the page is empty and
@@ -123,8 +123,8 @@ impl SourceService {
         let mut options = ListOptions { prefix: prefix.to_owned(), ..ListOptions::default() };
         while *pages_left > 0 {
             *pages_left -= 1;
-            let listed = self.list_source(bucket.source.remote, &options).await.map_err(source_failed)?;
-            let mut keys: Vec<String> = listed.objects.into_iter().map(|object| object.key).collect();
+            let listed = self.list_page(bucket, &options).await?;
+            let mut keys: Vec<String> = listed.objects.iter().map(|object| object.real_key().to_owned()).collect();
             keys.retain(|key| key.as_str() > after.unwrap_or_default());
             keys.sort_unstable();
             if !self.visible_keys(bucket, keys, selector).await?.is_empty() {

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use md5::{Digest, Md5};
 use onggi_cluster::ErrorKind as ClusterErrorKind;
+use onggi_cluster::data::ExternalFault;
 use onggi_cluster::id::{OwnerKey, VersionId};
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::object::command::VersionSelector;
@@ -21,14 +22,14 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::remote::{ListOptions, ReadOptions, RemoteErrorKind, RemoteHead, RemoteResult};
 use onggi_formats::http::etag;
 
-use super::{SourceService, SourcedBucket, source_failed, with_retries};
+use super::{SourceService, SourcedBucket, with_retries};
 use crate::error::{Error, ErrorKind, Result};
 use crate::external::{BucketSpace, ImportEncryption, NewObject, NewVersion};
 use crate::objects::encryption::Encryption;
 use crate::{CredentialCheck, fresh};
 
 /// A larger object is copied in pieces of this size, so that an interruption costs no more than one piece.
-pub(super) const PIECE_BYTES: u64 = 1 << 30;
+pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 1 << 18 } else { 1 << 30 };
 const PIECES_MAX: u64 = 10_000;
 /// The most keys of one request that are looked up at once.
 const LOOKUPS_MAX: usize = 16;
@@ -36,16 +37,28 @@ const LOOKUPS_MAX: usize = 16;
 /// A lookup that several requests may wait for. It returns whether the source has the object.
 pub(super) type Lookup = BoxFuture<'static, Result<bool, LookupFault>>;
 
+/// Whether the listing of a source has a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listed {
+    Yes,
+    No,
+    MayBeHidden,
+}
+
 /// An error in the form that can be cloned for each request.
 #[derive(Clone)]
 pub(super) enum LookupFault {
     Refused(Refusal),
     Unusable(String),
+    OfSource(ExternalFault),
     Other(ClusterErrorKind, String),
 }
 
 impl From<Error> for LookupFault {
     fn from(error: Error) -> Self {
+        if let Some(fault) = error.external_fault() {
+            return Self::OfSource(fault.clone());
+        }
         match (error.kind(), error) {
             (_, Error::LeftOut(reason)) => Self::Unusable(reason),
             (_, Error::Refused(Refusal::NoSuchBucket)) => Self::Refused(Refusal::NoSuchBucket),
@@ -62,14 +75,10 @@ impl From<LookupFault> for Error {
         match fault {
             LookupFault::Refused(refusal) => Self::Refused(refusal),
             LookupFault::Unusable(reason) => Self::LeftOut(reason),
+            LookupFault::OfSource(fault) => Self::Cluster(fault.into()),
             LookupFault::Other(kind, text) => Self::Cluster(onggi_cluster::Error::new(kind, text)),
         }
     }
-}
-
-/// Returns the key that is requested to find out whether a source is the bucket itself.
-pub(super) fn probe_key(source: SourceId) -> String {
-    format!(".onggi-source-probe-{:016x}", source.0)
 }
 
 /// Returns the ETag that clients see. An ETag in a form that no record can hold becomes an opaque one.
@@ -88,9 +97,6 @@ pub(super) fn origin_of(bucket: &SourcedBucket, modified_ms: u64) -> Origin {
 impl SourceService {
     /// Adopts the source's object if the selected version of the key depends on it. The bucket's own records then decide.
     pub(crate) async fn resolve(&self, bucket: &SourcedBucket, key: &str, selector: VersionSelector) -> Result<()> {
-        if key.ends_with(&probe_key(bucket.source.id)) {
-            return Err(Error::AccessDenied);
-        }
         let wanted = key.to_owned();
         let read = self.metadata.read_name(bucket.home.into(), key, move |view, owner, range| {
             needs_source(view, owner, range, &wanted, selector)
@@ -102,14 +108,20 @@ impl SourceService {
     }
 
     /// Like `resolve`, for the null versions of several keys.
-    pub(crate) async fn resolve_all(&self, bucket: &SourcedBucket, mut keys: Vec<String>) -> Result<()> {
+    pub(crate) async fn resolve_all(&self, bucket: &SourcedBucket, keys: Vec<String>) -> Result<()> {
+        self.look_up_all(bucket, keys).await.map(drop)
+    }
+
+    /// Adopts the objects that still count. Returns for each key that was looked up whether the source has it.
+    pub(super) async fn look_up_all(&self, bucket: &SourcedBucket, mut keys: Vec<String>) -> Result<Vec<bool>> {
+        let mut found = Vec::new();
         keys.sort_unstable();
         let open: Vec<String> = self.select_names(bucket.home, keys, lacks_null_version).await?.into_iter().collect();
         for keys in open.chunks(LOOKUPS_MAX) {
             let lookups: Vec<_> = keys.iter().map(|key| self.look_up(bucket, key).boxed()).collect();
-            futures::future::try_join_all(lookups).await?;
+            found.extend(futures::future::try_join_all(lookups).await?);
         }
-        Ok(())
+        Ok(found)
     }
 
     /// Adopts the source's object of a key, or joins a request that does so. Returns whether the source has one.
@@ -169,7 +181,9 @@ impl SourceService {
     /// Returns whether the source has the object. `apply` decides whether it still counts.
     async fn adopt(&self, bucket: &SourcedBucket, key: &str, replaces: Option<VersionId>) -> Result<bool> {
         let Some(head) = self.head(bucket, key).await? else { return Ok(false) };
-        let Some(tags) = self.tags(bucket, key, &head).await.map_err(source_failed)? else { return Ok(false) };
+        let Some(tags) = self.or_unavailable(bucket, self.tags(bucket, key, &head).await).await? else {
+            return Ok(false);
+        };
         if head.etag.is_empty() && head.bytes > 0 {
             return Err(Error::LeftOut("the source gives it no ETag".to_owned()));
         }
@@ -186,42 +200,46 @@ impl SourceService {
         }
     }
 
-    async fn head(&self, bucket: &SourcedBucket, key: &str) -> Result<Option<RemoteHead>> {
-        let store = self.remotes.open(bucket.source.remote).await.map_err(source_failed)?;
+    pub(super) async fn head(&self, bucket: &SourcedBucket, key: &str) -> Result<Option<RemoteHead>> {
+        let store = self.or_unavailable(bucket, self.remotes.open(bucket.source.remote).await).await?;
         let options = ReadOptions::default();
         // Stores that keep files answer for another key if this one has such a segment, and for their directories.
         let is_odd = key.contains('\\') || key.split('/').any(|segment| matches!(segment, "" | "." | ".."));
-        if is_odd && !self.is_listed(bucket, key).await.map_err(source_failed)? {
+        if is_odd && self.find_in_listing(bucket, key).await? != Listed::Yes {
             return Ok(None);
         }
         match with_retries(|| store.head(key, &options)).await {
-            Ok(head) if head.bytes > 0 => Ok(Some(head)),
-            Ok(head) => Ok(self.is_listed(bucket, key).await.map_err(source_failed)?.then_some(head)),
+            Ok(head) if head.bytes == 0 => Ok((self.find_in_listing(bucket, key).await? != Listed::No).then_some(head)),
             Err(error) if error.kind == RemoteErrorKind::NotFound => Ok(None),
             // The source cannot have such a key, or the object needs a key of its client.
             Err(error) if error.kind == RemoteErrorKind::Rejected => {
-                if self.is_listed(bucket, key).await.map_err(source_failed)? {
+                if self.find_in_listing(bucket, key).await? == Listed::Yes {
                     Err(Error::LeftOut("the source refuses to return it; it may need a key of the client".to_owned()))
                 } else {
                     Ok(None)
                 }
             }
-            Err(error) => Err(source_failed(error)),
+            head => self.or_unavailable(bucket, head).await.map(Some),
         }
     }
 
-    async fn is_listed(&self, bucket: &SourcedBucket, key: &str) -> RemoteResult<bool> {
-        let remote = bucket.source.remote;
+    async fn find_in_listing(&self, bucket: &SourcedBucket, key: &str) -> Result<Listed> {
         let mut options = ListOptions { prefix: key.to_owned(), limit: Some(2), ..ListOptions::default() };
-        match self.list_source(remote, &options).await {
-            Ok(page) => Ok(page.objects.iter().any(|object| object.key == key)),
+        let page = match self.list_source(bucket.source.remote, &options).await {
             // The refusal is about this name only if the source accepts another request.
             Err(error) if error.kind == RemoteErrorKind::Rejected => {
                 options.prefix.clear();
-                self.list_source(remote, &options).await.map(|_| false)
+                return self.list_page(bucket, &options).await.map(|_| Listed::No);
             }
-            Err(error) => Err(error),
-        }
+            page => self.or_unavailable(bucket, page).await?,
+        };
+        Ok(if page.objects.iter().any(|object| object.real_key() == key) {
+            Listed::Yes
+        } else if page.hides_nested_keys {
+            Listed::MayBeHidden
+        } else {
+            Listed::No
+        })
     }
 
     /// Returns `None` if the object was deleted meanwhile.
@@ -249,7 +267,7 @@ impl SourceService {
         NewObject {
             bytes: head.bytes,
             etag,
-            is_etag_md5: etag.parts.is_none() && !head.is_encrypted && parts.is_empty(),
+            is_etag_md5: etag.parts.is_none() && parts.is_empty() && !head.has_own_key && !bucket.source.ignores_etags,
             checksum: None,
             headers: head.headers,
             tags,

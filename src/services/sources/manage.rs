@@ -1,36 +1,29 @@
-//! What an admin does with a source: sets it, pauses its job, reads its status and ends it.
+//! What an admin does with a source: sets it, pauses its job, names keys to fetch, and reads its status.
 //! Invariant: the job's record is written before the bucket gets its source, and deleted after the last mark. Every step
 //! can be repeated, so the job finishes what a crash interrupts.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
-use onggi_cluster::ErrorKind as ClusterErrorKind;
 use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
-use onggi_cluster::metadata::remote;
+use onggi_cluster::metadata::remote::{self, RemoteRecord};
 use onggi_cluster::metadata::source::{
     BucketSource, SetSource, SetSourceJob, SourceAmount, SourceId, SourceJob, SourcePass, SourcePhase, SourceProgress,
     query,
 };
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_cluster::remote::{ListOptions, ReadOptions, RemoteErrorKind, RemoteId};
+use onggi_cluster::remote::{ListOptions, ReadOptions, RemoteErrorKind};
 
-use super::lookup::probe_key;
-use super::{SourceService, SourcedBucket, unavailable, with_retries};
+use super::{SourceService, SourcedBucket, conflict, unavailable, with_retries};
 use crate::error::{Error, Result};
-use crate::external::{BucketSpace, ListedBody};
+use crate::external::BucketSpace;
 use crate::name::BucketName;
-use crate::remotes::OnFailure;
+use crate::remotes::{OnFailure, Role};
 use crate::{CredentialCheck, fresh};
 
-/// How long the request that ends a source looks for objects that were written there since the last pass. The marks get
-/// as long again, and the job clears the rest.
-const ENDING_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a change of a job is tried while the job itself writes its progress.
 const ATTEMPTS_MAX: usize = 10;
-const PAGE_BODIES: usize = 1000;
 const OTHER_SOURCE: &str = "the bucket has another source: end that one first";
 
 #[derive(Clone, Debug)]
@@ -39,6 +32,8 @@ pub struct NewSource {
     pub is_paused: bool,
     /// Whether to refuse a bucket that is not new, because it has objects or its source has ended.
     pub is_first_only: bool,
+    /// `None` leaves it unchanged.
+    pub ignores_etags: Option<bool>,
     /// With `Warn`, the remote is not tested, and the job reports its failures.
     pub on_failure: OnFailure,
 }
@@ -54,24 +49,42 @@ pub struct SourceStatus {
     pub done: SourceAmount,
     pub failed_objects: u64,
     pub problem: Option<String>,
+    pub hides_nested_keys: bool,
+}
+
+/// The keys that were named, and for which the bucket had nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundKeys {
+    pub found: u64,
+    pub missing: u64,
 }
 
 impl SourceStatus {
     fn new(job: SourceJob, remote: String) -> Self {
-        let SourceProgress { phase, pass, total, failed, problem } = job.progress;
+        let SourceProgress { phase, pass, total, failed, problem, hides_nested_keys } = job.progress;
         let total = if pass.seen.objects > total.objects { pass.seen } else { total };
         let failed_objects = failed.max(pass.failed.objects);
         let handled = match phase {
             SourcePhase::Counting => SourceAmount::default(),
             SourcePhase::Fetching => pass.seen,
-            SourcePhase::Checking | SourcePhase::Complete | SourcePhase::Ending => total,
+            SourcePhase::Checking | SourcePhase::Complete | SourcePhase::LastPass | SourcePhase::Ending => total,
         };
         let done = SourceAmount {
             objects: handled.objects.saturating_sub(failed_objects),
             bytes: handled.bytes.saturating_sub(pass.failed.bytes),
         };
         let problem = (!problem.is_empty()).then_some(problem);
-        Self { bucket: job.bucket_name, remote, phase, is_paused: job.is_paused, total, done, failed_objects, problem }
+        Self {
+            bucket: job.bucket_name,
+            remote,
+            phase,
+            is_paused: job.is_paused,
+            total,
+            done,
+            failed_objects,
+            problem,
+            hides_nested_keys,
+        }
     }
 }
 
@@ -104,10 +117,10 @@ impl SourceService {
         self.metadata.require_level(OwnerChange::SOURCES_LEVEL).await?;
         let remote_name = new.remote.clone();
         let remote = self.metadata.read_system(move |view| remote::remote_by_name(view, &remote_name)).await?;
-        let remote = remote.ok_or(Error::Refused(Refusal::NoSuchRemote))?.id;
+        let remote = remote.ok_or(Error::Refused(Refusal::NoSuchRemote))?;
         let (home, record, is_empty) = self.home_of(name).await?;
         let source = match record.source {
-            Some(source) if source.remote == remote => source,
+            Some(source) if source.remote == remote.id => source,
             Some(_) => return Err(conflict(OTHER_SOURCE)),
             None if name.is_drive() => return Err(Error::Refused(Refusal::WrongBucketKind)),
             None if record.has_had_source && new.is_first_only => {
@@ -120,13 +133,17 @@ impl SourceService {
                      source, or accept that with `onggi admin remote source`",
                 ));
             }
-            None => self.begin(check, home, name, remote, new.on_failure).await?,
+            None => self.begin(check, home, name, &remote, new.on_failure).await?,
         };
+        if let Some(ignores_etags) = new.ignores_etags.filter(|ignores| *ignores != source.ignores_etags) {
+            let changed = Some(BucketSource { ignores_etags, ..source });
+            self.set_source(check, home, SetSource { expected: Some(source.id), source: changed }).await?;
+        }
         check.repeat_if_stale().await?;
         self.update_job(home, |job| {
             let mut job = job.filter(|job| job.source == source.id).unwrap_or_else(|| self.new_job(home, name, source));
             job.is_paused = new.is_paused;
-            if !new.is_paused {
+            if !new.is_paused || job.progress.phase == SourcePhase::LastPass {
                 reopen(&mut job);
             }
             Some(job)
@@ -139,19 +156,15 @@ impl SourceService {
         check: &CredentialCheck,
         home: BucketSpace,
         name: &BucketName,
-        remote: RemoteId,
+        remote: &RemoteRecord,
         on_failure: OnFailure,
     ) -> Result<BucketSource> {
-        let is_tested = on_failure == OnFailure::Refuse;
-        let proposed = BucketSource { id: SourceId(fresh::random()), remote, is_complete: false };
-        if is_tested {
-            let first_page = ListOptions { limit: Some(1), ..ListOptions::default() };
-            let listed = self.list_source(remote, &first_page).await;
-            listed.map_err(|error| conflict(format!("cannot list the remote: {error}")))?;
-            if self.denies_probe(proposed).await {
-                return Err(conflict("the key of the remote may not read objects"));
-            }
+        if on_failure == OnFailure::Refuse {
+            self.places.check(remote, Role::Source(home)).await?;
+            self.test_reading(remote).await?;
         }
+        let remote = remote.id;
+        let proposed = BucketSource { id: SourceId(fresh::random()), remote, is_complete: false, ignores_etags: false };
         if let Some(earlier) = self.job(home).await?.filter(|job| job.progress.phase == SourcePhase::Ending) {
             self.finish_ending(&earlier).await?;
         }
@@ -163,26 +176,40 @@ impl SourceService {
         match self.set_source(check, home, SetSource { expected: None, source: Some(source) }).await {
             Err(Error::Refused(Refusal::PreconditionFailed)) => {
                 let current = self.home_record(home).await?.and_then(|record| record.source);
-                return current.filter(|current| current.id == source.id).ok_or_else(|| conflict(OTHER_SOURCE));
+                current.filter(|current| current.id == source.id).ok_or_else(|| conflict(OTHER_SOURCE))
             }
-            set => set?,
+            set => set.map(|()| source),
         }
-        // Only the bucket itself has begun to refuse the probe. Each of its misses would ask it again.
-        if is_tested && self.denies_probe(source).await {
-            self.finish_ending(&job).await?;
-            return Err(conflict("the remote is this very bucket"));
-        }
-        Ok(source)
     }
 
-    async fn denies_probe(&self, source: BucketSource) -> bool {
-        let Ok(store) = self.remotes.open(source.remote).await else { return false };
-        let key = probe_key(source.id);
+    async fn test_reading(&self, remote: &RemoteRecord) -> Result<()> {
+        let first_page = ListOptions { limit: Some(1), ..ListOptions::default() };
+        let listed = self.list_source(remote.id, &first_page).await;
+        listed.map_err(|error| conflict(format!("cannot list the remote: {error}")))?;
+        let store = self.remotes.open(remote.id).await.map_err(onggi_cluster::Error::from)?;
+        let key = format!(".onggi-check-{:016x}", fresh::random());
         let options = ReadOptions::default();
-        with_retries(|| store.head(&key, &options)).await.is_err_and(|error| error.kind == RemoteErrorKind::Denied)
+        if with_retries(|| store.head(&key, &options)).await.is_err_and(|error| error.kind == RemoteErrorKind::Denied) {
+            return Err(conflict("the key of the remote may not read objects"));
+        }
+        Ok(())
     }
 
-    fn new_job(&self, home: BucketSpace, name: &BucketName, source: BucketSource) -> SourceJob {
+    /// Adopts objects that the source may not list, and has the job fetch their bytes.
+    pub async fn fetch_keys(&self, name: &BucketName, keys: Vec<String>) -> Result<FoundKeys> {
+        let (home, record, _) = self.home_of(name).await?;
+        let bucket = SourcedBucket::new(home.owner, &record).ok_or_else(|| conflict("the bucket has no source"))?;
+        let looked_up = self.look_up_all(&bucket, keys).await;
+        // A failure may have come after some objects were adopted.
+        if !looked_up.as_ref().is_ok_and(|found| !found.contains(&true)) {
+            self.reopen_job(home).await?;
+        }
+        let looked_up = looked_up?;
+        let found = looked_up.iter().filter(|is_found| **is_found).count() as u64;
+        Ok(FoundKeys { found, missing: looked_up.len() as u64 - found })
+    }
+
+    pub(super) fn new_job(&self, home: BucketSpace, name: &BucketName, source: BucketSource) -> SourceJob {
         SourceJob {
             user: home.bucket.user(home.owner),
             bucket: home.bucket,
@@ -195,144 +222,13 @@ impl SourceService {
         }
     }
 
-    /// Ends the source of a bucket. Unless it is forced, everything must have been fetched.
-    pub async fn end(&self, check: &CredentialCheck, name: &BucketName, is_forced: bool) -> Result<()> {
-        let (home, record, _) = self.home_of(name).await?;
-        let stored = self.job(home).await?;
-        let bucket = SourcedBucket::new(home.owner, &record);
-        let without_job = || record.source.map(|source| self.new_job(home, name, source));
-        let job = stored.or_else(without_job).ok_or_else(|| conflict("the bucket has no source"))?;
-        if let Some(bucket) = &bucket
-            && !is_forced
-            && job.progress.phase != SourcePhase::Ending
-        {
-            self.check_complete(bucket, &job).await?;
-        }
-        check.repeat_if_stale().await?;
-        self.update_job(home, |job| {
-            job.map(|job| SourceJob { progress: SourceProgress { phase: SourcePhase::Ending, ..job.progress }, ..job })
-        })
-        .await?;
-        self.remove_source(&job).await?;
-        tokio::time::timeout(ENDING_STEP_TIMEOUT, self.finish_ending(&job)).await.unwrap_or(Ok(()))
-    }
-
-    async fn check_complete(&self, bucket: &SourcedBucket, job: &SourceJob) -> Result<()> {
-        if job.progress.phase != SourcePhase::Complete {
-            return Err(conflict(
-                "not everything is fetched from the source yet: wait until it is complete, or force the end and lose the rest",
-            ));
-        }
-        let has_bodies = !self.waiting_bodies(bucket.home, None).await?.is_empty();
-        // A source that was complete may be switched off already.
-        if has_bodies || tokio::time::timeout(ENDING_STEP_TIMEOUT, self.has_news(bucket)).await.unwrap_or(false) {
-            self.update_job(bucket.home, |mut job| {
-                job.iter_mut().for_each(reopen);
-                job
-            })
-            .await?;
-            return Err(conflict(
-                "the source has got further objects, which are fetched now: stop its writers, and wait until it is complete",
-            ));
-        }
-        Ok(())
-    }
-
-    /// Returns whether the source lists an object that is not here.
-    async fn has_news(&self, bucket: &SourcedBucket) -> bool {
-        let mut after = None;
-        while let Ok(Some(page)) = self.next_objects(bucket, after).await {
-            if self.missing_keys(bucket, &page).await.is_ok_and(|missing| !missing.is_empty()) {
-                return true;
-            }
-            after = page.last().map(|object| object.key.clone());
-        }
-        false
-    }
-
-    /// Removes the job's source from its bucket, and then everything that is left of it.
-    pub(crate) async fn finish_ending(&self, job: &SourceJob) -> Result<()> {
-        let home = BucketSpace::for_user(job.user, job.bucket);
-        self.remove_source(job).await?;
-        if self.home_record(home).await?.is_some_and(|record| record.source.is_none()) {
-            self.forget_unfetched(home).await?;
-            self.clear_marks(home).await?;
-        }
-        self.update_job(home, |stored| stored.filter(|stored| stored.source != job.source)).await
-    }
-
-    /// Deletes the job of a bucket that was just deleted, so that its remote can be removed at once.
-    pub(crate) async fn release(&self, bucket: &SourcedBucket) {
-        if let Err(error) = self.update_job(bucket.home, |_| None).await {
-            tracing::debug!(%error, "the job of a deleted bucket's source is deleted later");
-        }
-    }
-
-    async fn remove_source(&self, job: &SourceJob) -> Result<()> {
-        let home = BucketSpace::for_user(job.user, job.bucket);
-        let end = SetSource { expected: Some(job.source), source: None };
-        match self.set_source(&CredentialCheck::none(), home, end).await {
-            Err(Error::Refused(Refusal::PreconditionFailed | Refusal::NoSuchBucket)) => Ok(()),
-            ended => ended,
-        }
-    }
-
-    async fn forget_unfetched(&self, home: BucketSpace) -> Result<()> {
-        let mut after = None;
-        loop {
-            let mut bodies = self.waiting_bodies(home, after).await?;
-            after = bodies.last().cloned();
-            if after.is_none() {
-                return Ok(());
-            }
-            bodies.dedup_by_key(|body| body.id.version);
-            for body in bodies {
-                self.forget(home, None, &body.id.key, body.id.version).await?;
-            }
-        }
-    }
-
-    /// Returns the next bodies of the bucket that are at a source. Only the last page is empty.
-    pub(super) async fn waiting_bodies(&self, home: BucketSpace, after: Option<ListedBody>) -> Result<Vec<ListedBody>> {
-        let mut after = after.map(|body| body.id);
-        loop {
-            let mut bodies = self.external.page(home, after, PAGE_BODIES).await?;
-            after = bodies.last().map(|body| body.id.clone());
-            bodies.retain(|body| body.is_at_source);
-            if after.is_none() || !bodies.is_empty() {
-                return Ok(bodies);
-            }
-        }
-    }
-
-    /// Walks the names instead of the key ranges, so that it misses no mark that moves.
-    async fn clear_marks(&self, home: BucketSpace) -> Result<()> {
-        let mut position = String::new();
-        loop {
-            let from = position.clone();
-            let read = self.metadata.read_name(home.into(), &position, move |view, owner, range| {
-                query::first_marked_key(view, BucketSpace::new(owner, range.id), &from)
-            });
-            let Some(in_range) = read.await? else { return Ok(()) };
-            let end = in_range.names().and_then(|names| names.to);
-            let Some(first) = in_range.found.filter(|first| end.as_ref().is_none_or(|end| first < end)) else {
-                let Some(end) = end else { return Ok(()) };
-                position = end;
-                continue;
-            };
-            let clear = OwnerChange::ClearSourceMarks { bucket: in_range.bucket.id, from: first.clone() };
-            self.metadata.commit(&CredentialCheck::none(), in_range.owner, clear).await?;
-            position = first;
-        }
-    }
-
     pub(super) async fn set_source(&self, check: &CredentialCheck, home: BucketSpace, set: SetSource) -> Result<()> {
         let change = OwnerChange::SetBucketSetting { bucket: home.bucket, setting: BucketSetting::Source(set) };
         self.metadata.commit(check, home.owner, change).await.map(drop)
     }
 
     /// Returns the home of a bucket, its record, and whether the bucket is undivided and has no version of an object.
-    async fn home_of(&self, name: &BucketName) -> Result<(BucketSpace, BucketRecord, bool)> {
+    pub(super) async fn home_of(&self, name: &BucketName) -> Result<(BucketSpace, BucketRecord, bool)> {
         let named = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
         let read = self.metadata.read_bucket_of(named.owner, name, |view, owner, home| {
             let is_whole = home.range.as_ref().is_none_or(|range| range.is_whole());
@@ -363,7 +259,7 @@ impl SourceService {
         self.metadata.commit_system(change).await.map(drop)
     }
 
-    async fn update_job(
+    pub(super) async fn update_job(
         &self,
         home: BucketSpace,
         change: impl Fn(Option<SourceJob>) -> Option<SourceJob>,
@@ -380,14 +276,10 @@ impl SourceService {
     }
 }
 
-/// Lets a job that is complete look through the source again.
-fn reopen(job: &mut SourceJob) {
-    if job.progress.phase == SourcePhase::Complete {
+/// Lets a job that is complete look through the source again, and calls off an end that waits for its last pass.
+pub(super) fn reopen(job: &mut SourceJob) {
+    if matches!(job.progress.phase, SourcePhase::Complete | SourcePhase::LastPass) {
         job.progress.phase = SourcePhase::Checking;
         job.progress.pass = SourcePass::default();
     }
-}
-
-fn conflict(text: impl Into<String>) -> Error {
-    Error::Cluster(onggi_cluster::Error::new(ClusterErrorKind::Conflict, text))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use onggi_cluster::metadata::object::query::After;
 use onggi_cluster::remote::{ListOptions, ListedObject, ObjectPage};
 
-use super::{SourceService, SourcedBucket, source_failed, unavailable};
+use super::{SourceService, SourcedBucket, unavailable};
 use crate::error::Result;
 
 const NAMES_MAX: usize = 1000;
@@ -84,7 +84,8 @@ struct Collector {
 impl Collector {
     fn add(&mut self, query: &NameQuery<'_>, page: ObjectPage) {
         let prefixes = page.prefixes.into_iter().map(|prefix| (prefix, None));
-        for (name, object) in prefixes.chain(page.objects.into_iter().map(|object| (object.key.clone(), Some(object))))
+        for (name, object) in
+            prefixes.chain(page.objects.into_iter().map(|object| (object.real_key().to_owned(), Some(object))))
         {
             let certain =
                 if page.is_by_folder { query.cut(&name, |character| character == '/') } else { name.as_str() };
@@ -131,7 +132,7 @@ impl SourceService {
         };
         let mut collector = Collector::default();
         for _ in 0..PAGES_MAX {
-            let mut page = self.list_source(bucket.source.remote, &options).await.map_err(source_failed)?;
+            let mut page = self.list_page(bucket, &options).await?;
             options.limit = None;
             if page.is_by_folder && options.start_after != query.start_by_folder() {
                 options.start_after = query.start_by_folder();

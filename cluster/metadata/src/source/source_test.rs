@@ -27,7 +27,7 @@ pub(crate) const SOURCE: SourceId = SourceId(7);
 const REFUSED: Outcome = Outcome::Refused(Refusal::PreconditionFailed);
 
 pub(crate) fn set_source(bucket: BucketId, expected: Option<SourceId>, id: Option<SourceId>) -> OwnerChange {
-    let source = id.map(|id| BucketSource { id, remote: RemoteId(1), is_complete: false });
+    let source = id.map(|id| BucketSource { id, remote: RemoteId(1), is_complete: false, ignores_etags: false });
     OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Source(SetSource { expected, source }) }
 }
 

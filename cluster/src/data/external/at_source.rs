@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::data::external::{ExternalFault, ExternalStream};
 use crate::metadata::object::external::ExternalBody;
@@ -52,7 +52,7 @@ impl SourceRead {
                     retries += 1;
                     tokio::time::sleep(RETRY_PAUSE * retries).await;
                 }
-                _ => return Err(ExternalFault::Unavailable(format!("the source of the bucket: {error}"))),
+                _ => return Err(ExternalFault::from_remote(&self.remotes, self.remote, error).await),
             }
         }
     }
@@ -83,10 +83,30 @@ impl SourceRead {
             ..ReadOptions::default()
         };
         let store = self.remotes.open(self.remote).await?;
-        let object = store.get(&self.key, &options).await?;
+        let object = match store.get(&self.key, &options).await {
+            // SeaweedFS has no ranges of an object whose key is also a folder.
+            Err(error) if error.kind == RemoteErrorKind::NotFound => {
+                let options = ReadOptions { range: None, ..options.clone() };
+                let whole = store.get(&self.key, &options).await?;
+                let has_range = whole.head.etag == self.etag && whole.range.end >= self.range.end;
+                return if has_range { Ok(cut(whole.body, self.range.clone())) } else { Err(changed()) };
+            }
+            object => object?,
+        };
         // Some stores ignore the condition.
         if object.head.etag == self.etag && object.range == self.range { Ok(object.body) } else { Err(changed()) }
     }
+}
+
+/// Passes on only a range of a whole object.
+fn cut(pieces: RemoteStream, range: Range<u64>) -> RemoteStream {
+    let mut end = 0_u64;
+    Box::pin(pieces.map_ok(move |piece| {
+        let start = end;
+        end += piece.len() as u64;
+        let in_piece = |position: u64| (position.clamp(start, end) - start) as usize;
+        piece.slice(in_piece(range.start)..in_piece(range.end))
+    }))
 }
 
 fn changed() -> RemoteError {

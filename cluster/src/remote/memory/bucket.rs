@@ -17,6 +17,8 @@ pub struct MemoryObject {
     pub body: Bytes,
     pub head: RemoteHead,
     pub tags: Pairs,
+    /// The size of each part.
+    pub part_bytes: Vec<u64>,
 }
 
 impl MemoryObject {
@@ -89,6 +91,13 @@ impl Bucket {
         Ok((object, range))
     }
 
+    pub(super) fn part_range(&mut self, key: &str, etag: &str, number: u16) -> Option<Range<u64>> {
+        let object = self.find(key, None).ok().filter(|object| object.head.etag == etag)?;
+        let (bytes, earlier) = object.part_bytes.get(..usize::from(number))?.split_last()?;
+        let start: u64 = earlier.iter().sum();
+        Some(start..start + bytes)
+    }
+
     pub(super) fn put(&mut self, key: &str, options: &PutOptions, body: Bytes) -> RemoteResult<RemoteWritten> {
         let existing = self.find(key, None).ok().map(|object| object.head.etag.clone());
         if options.if_match.is_some() && existing.is_none() {
@@ -113,9 +122,12 @@ impl Bucket {
             tag_count: Some(options.tags.len() as u32),
             storage_class: options.storage_class.clone(),
             is_encrypted: false,
+            has_own_key: false,
+            checksum: None,
             lock: crate::metadata::object::lock::ObjectLock::NONE,
         };
-        let object = MemoryObject { body, head, tags: options.tags.clone() };
+        let part_bytes = parts.iter().map(|part| part.len() as u64).collect();
+        let object = MemoryObject { body, head, tags: options.tags.clone(), part_bytes };
         let versions = self.keys.entry(key.to_owned()).or_default();
         versions.retain(|old| old.id != version);
         versions.push(Version { id: version.clone(), object: Some(object) });
@@ -163,7 +175,15 @@ impl Bucket {
                 page.prefixes.push(name.to_owned());
             } else {
                 let RemoteHead { bytes, etag, modified_ms, storage_class, .. } = object.head.clone();
-                page.objects.push(ListedObject { key: key.clone(), bytes, etag, modified_ms, storage_class });
+                let key = key.clone();
+                page.objects.push(ListedObject {
+                    key,
+                    bytes,
+                    etag,
+                    modified_ms,
+                    storage_class,
+                    is_listed_as_folder: false,
+                });
             }
         }
         page

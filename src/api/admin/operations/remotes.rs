@@ -60,14 +60,25 @@ pub async fn get_remote(State(api): State<AdminApi>, Path(name): Path<String>) -
 
 /// Change a remote
 ///
-/// The changed remote is tested first, unless only its limit changes or it becomes read-only.
+/// The changed remote is tested first, unless only its limit changes or it becomes read-only. The new address of a
+/// source or a tier is compared with the old one. While objects are left to compare, the status is 503, and the same
+/// request continues the comparison.
 #[utoipa::path(
     patch, path = "/remotes/{name}", request_body = UpdateRemote,
     params(("name" = String, Path, description = "The name of the remote.")), responses((status = 200, body = Remote)),
 )]
 pub async fn update_remote(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Remote>> {
-    let UpdateRemote { url, access_key, secret_key, region, ca, bytes_per_second, remove_limit, read_only } =
-        wire::parse(&body)?;
+    let UpdateRemote {
+        url,
+        access_key,
+        secret_key,
+        region,
+        ca,
+        bytes_per_second,
+        remove_limit,
+        read_only,
+        skip_comparison,
+    } = wire::parse(&body)?;
     if access_key.is_some() != secret_key.is_some() {
         return Err(AdminError::invalid("`access_key` and `secret_key` must be given together".into()));
     }
@@ -81,6 +92,7 @@ pub async fn update_remote(State(api): State<AdminApi>, Path(name): Path<String>
         authority: ca.map(|pem| if pem.is_empty() { None } else { Some(pem) }),
         bytes_per_second: if remove_limit { Some(None) } else { bytes_per_second.map(Some) },
         is_read_only: read_only,
+        skips_comparison: skip_comparison,
     };
     let updated = api.services.remotes.update(&name, update, OnFailure::Refuse).await?;
     Ok(Json(to_message(&api, updated).await?))

@@ -183,7 +183,13 @@ impl Bucket {
             ensure!(current.is_none_or(|current| current.remote == *remote), "the bucket has another source");
         } else if run.record_change(format!("make remote {remote} the source of bucket {name}")) {
             let on_failure = if run.is_at_startup() { OnFailure::Warn } else { OnFailure::Refuse };
-            let new = NewSource { remote: remote.clone(), is_paused: false, is_first_only: true, on_failure };
+            let new = NewSource {
+                remote: remote.clone(),
+                is_paused: false,
+                is_first_only: true,
+                ignores_etags: None,
+                on_failure,
+            };
             sources.set(&run.credential_check(), name, new).await?;
         }
         Ok(())

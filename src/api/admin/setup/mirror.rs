@@ -1,8 +1,8 @@
 //! The mirrors of a setup document. Each entry has the name of its remote.
 
 use anyhow::{Context, Result, ensure};
-use onggi_services::BucketName;
 use onggi_services::replication::mirrors;
+use onggi_services::{BucketName, Error, ErrorKind};
 
 use crate::setup::apply::Run;
 use crate::setup::fields::{Entry, Value};
@@ -49,7 +49,13 @@ impl Mirror {
         };
         let is_set = is_enabled == Some(true) && known.as_ref() == Some(&wanted);
         if !is_set && run.record_change(format!("mirror bucket {} to remote {}", self.bucket, self.remote)) {
-            replication.set_mirror(&run.credential_check(), &wanted).await?;
+            match replication.set_mirror(&run.credential_check(), &wanted).await {
+                // The probe of the remote's place needs remotes to answer, and the start must not depend on them.
+                Err(error @ Error::Cluster(_)) if run.is_at_startup() && error.kind() == ErrorKind::Conflict => {
+                    tracing::warn!(remote = self.remote, %error, "the setup cannot set this mirror; apply it again later");
+                }
+                set => set?,
+            }
         }
         Ok(())
     }

@@ -80,6 +80,7 @@ impl Remote {
             authority: authority.map(Some),
             bytes_per_second: self.bytes_per_second,
             is_read_only: is_read_only.then_some(true),
+            skips_comparison: false,
         }
     }
 }

@@ -38,8 +38,8 @@ pub(crate) async fn resolve(services: &Services, bucket: &BucketName, key: Strin
         return Ok(key);
     }
     let normal = normalize(&key).map(str::to_owned);
-    // Replication and access logs can store a key that MinIO refuses.
-    if normal.is_err() && Box::pin(services.listing.has_key(bucket, &key)).await? {
+    // Replication, access logs and the source of a bucket can have a key that MinIO refuses.
+    if normal.is_err() && Box::pin(services.listing.may_have_key(bucket, &key)).await? {
         return Ok(key);
     }
     Ok(normal?)
@@ -52,8 +52,8 @@ pub(crate) async fn resolve_for_read(services: &Services, bucket: &BucketName, k
     if key.starts_with('/')
         && !normal.is_empty()
         && dialect::for_bucket(services, Some(bucket)).has_literal_keys()
-        && !Box::pin(services.listing.has_key(bucket, &key)).await?
-        && Box::pin(services.listing.has_key(bucket, normal)).await?
+        && !Box::pin(services.listing.may_have_key(bucket, &key)).await?
+        && Box::pin(services.listing.may_have_key(bucket, normal)).await?
     {
         return Ok(normal.to_owned());
     }

@@ -63,11 +63,24 @@ pub struct UpdateRemote {
     pub remove_limit: bool,
     /// Whether nothing may be written to or deleted from the remote.
     pub read_only: Option<bool>,
+    /// Whether to take the new address without comparing it with the old one, which may be gone. What the new address
+    /// lacks can then no longer be read.
+    pub skip_comparison: bool,
 }
 
 impl Audited for UpdateRemote {
     fn audit_details(&self) -> Details {
-        let Self { url, access_key, secret_key, region, ca, bytes_per_second, remove_limit, read_only } = self;
+        let Self {
+            url,
+            access_key,
+            secret_key,
+            region,
+            ca,
+            bytes_per_second,
+            remove_limit,
+            read_only,
+            skip_comparison,
+        } = self;
         vec![
             ("host", shown(&url.as_deref().and_then(host))),
             ("access_key", shown(access_key)),
@@ -76,6 +89,7 @@ impl Audited for UpdateRemote {
             ("ca", redacted(ca)),
             ("bytes_per_second", shown(bytes_per_second)),
             ("remove_limit", shown(remove_limit)),
+            ("skip_comparison", shown(skip_comparison)),
             ("read_only", shown(read_only)),
         ]
     }
