@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use crate::client::{MetadataClient, Route};
 use crate::data::DataClient;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::VolumeId;
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::object::command::VersionSelector;
@@ -173,10 +172,6 @@ impl Mover {
     /// because a tier or a disk that is down still has its blobs.
     async fn find_loss(&self, pieces: &[Piece]) -> Result<Option<Error>> {
         for piece in pieces {
-            // The restore of a backup leaves such an id for a blob that the backup lacks.
-            if matches!(piece.content, Content::Blob { blob, .. } if blob.volume() == Some(VolumeId(0))) {
-                return Ok(Some(Error::new(ErrorKind::NotFound, "the restored backup did not have the blob")));
-            }
             let _buffer = self.buffers.acquire_many(buffer_mib(piece)).await;
             match self.data.verify(&piece.content, piece.bytes).await {
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt) => {
