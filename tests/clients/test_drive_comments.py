@@ -72,6 +72,7 @@ def test_a_conversation(people):
     for text in (" ", "a\x1b", " ".join(f"@u{number}" for number in range(21))):
         assert ask(owner, "add", id=file, text=text).status_code == 400
     assert ask(owner, "add", path="/private", text="a").json()["error"]["code"] == "not_a_file"
+    assert [one["text"] for one in ask(viewer, "mentions").json()["mentions"]] == [asked["text"]]
     owner.done |= viewer.done
     owner.covers("comments")
 

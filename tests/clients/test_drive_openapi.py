@@ -16,7 +16,7 @@ import requests
 from openapi_spec_validator import validate
 
 from contract import Contract
-from drive_user import PASSWORD, administer, sign_up
+from drive_user import PASSWORD, administer, sign_up, with_space
 from payload import MIB, payload
 from test_single_sign_on import Company
 
@@ -296,6 +296,7 @@ def test_listing(api):
         time.sleep(0.1)
     events = api.ask("post", "/files/activity", json={"path": "/listing"}).json()["events"]
     assert [event["action"] for event in events] == ["added", "deleted"]
+    assert api.ask("post", "/files/recent", json={"limit": 5}).json()["items"][0]["root"] is None
     api.covers("listing")
 
 
@@ -379,6 +380,10 @@ def test_members(api, document, drive_server):
     api.ask("post", "/members/remove_team", json=with_team)
     other.ask("post", "/shared/leave", json={"root": shared["files"][0]["root"]})
     api.ask("post", "/members/remove", json={"path": "/members", "user": "emil"})
+    root = with_space(Path(os.environ["ONGGI_BIN"]), drive_server, other.user, "emils").root
+    other.ask("post", "/shared/rename", params={"root": root}, json={"title": "Emil's Space"})
+    other.ask("post", "/files/star", params={"root": root}, json={"path": "", "starred": True})
+    assert other.ask("post", "/shared/starred", json={}).json()["items"][0]["place"] == "Emil's Space"
     api.done |= other.done
     api.covers("members")
 

@@ -254,6 +254,7 @@ def test_mail_and_second_factors(tmp_path, stack, slapd):
     assert company.sign_in("ana").ok and company.admin("mail", "address", "ana").strip() == "ana@kiln.test"
     slapd.change(ana, "replace", "mail", "ana@example.com")
     wait_until("the address follows", lambda: company.admin("mail", "address", "ana").strip() == "ana@example.com")
+    assert [company.sign_in("Ana@example.com", password).status_code for password in (PASSWORD, "wrong")] == [200, 401]
     company.admin("mail", "address", "eve", "eve@example.com")
     assert [company.call("POST", "/account/mail/forgotten", json={"user": name}).status_code for name in ["ana", "eve"]] == [204, 204]
     relay.token("eve", 1)
