@@ -67,6 +67,8 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/raft/snapshot_receive.rs", 1),
     ("src/foundation/admission/ticket.rs", 1),
     ("src/api/drive/compat/webdav/chunks.rs", 1),
+    ("src/api/sftp/ssh.rs", 1),
+    ("src/api/sftp/writer/upload.rs", 1),
     ("src/server/gateway/listener.rs", 1),
     ("src/server/gateway/body/unread.rs", 1),
     ("src/adapters/ldap/transport.rs", 1),

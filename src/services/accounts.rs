@@ -22,6 +22,7 @@ pub mod ldap;
 mod password;
 mod sign_in;
 pub mod single_sign_on;
+mod ssh;
 pub mod teams;
 mod token;
 pub mod user_name;
@@ -56,6 +57,7 @@ pub use grants::{AppPassword, NewAppPassword, SignedIn};
 pub use key_session::{KeySession, PageSignIn};
 pub use password::check_password;
 pub use sign_in::{CodeRequest, ConsoleSession, SignIn};
+pub use ssh::{SshKey, SshLogin};
 
 pub const ACCESS_TOKEN_LIFETIME: Duration = Duration::from_secs(4 * 60 * 60);
 

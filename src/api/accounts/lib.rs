@@ -12,7 +12,10 @@ mod request_body;
 mod second_factor;
 mod sessions;
 mod single_sign_on;
+mod ssh_keys;
 mod token;
+
+pub use ssh_keys::SftpServer;
 
 use std::sync::Arc;
 
@@ -49,6 +52,7 @@ pub struct Accounts {
     pub(crate) single_sign_on: SingleSignOn,
     pub(crate) redirect_uris: Arc<[String]>,
     waiting_codes: WaitingCodes,
+    sftp: Option<SftpServer>,
 }
 
 impl Accounts {
@@ -56,7 +60,20 @@ impl Accounts {
     pub fn new(services: &Services, redirect_uris: &[String]) -> Self {
         let Services { accounts: service, identity, mail, single_sign_on, .. } = services.clone();
         let redirect_uris = redirect_uris.iter().cloned().chain([login_flow::RETURN_PATH.to_owned()]).collect();
-        Self { service, identity, mail, single_sign_on, redirect_uris, waiting_codes: WaitingCodes::default() }
+        Self {
+            service,
+            identity,
+            mail,
+            single_sign_on,
+            redirect_uris,
+            waiting_codes: WaitingCodes::default(),
+            sftp: None,
+        }
+    }
+
+    /// Sets what users are told about SFTP, if it is on.
+    pub fn with_sftp(self, sftp: Option<SftpServer>) -> Self {
+        Self { sftp, ..self }
     }
 
     pub fn router(self) -> Router {
@@ -76,6 +93,8 @@ pub fn operations() -> Vec<UtoipaMethodRouter<Accounts>> {
         routes!(console_session::show, console_session::open, console_session::close),
         routes!(app_passwords::list, app_passwords::create),
         routes!(app_passwords::revoke),
+        routes!(ssh_keys::list, ssh_keys::add),
+        routes!(ssh_keys::remove),
         routes!(access_keys::list, access_keys::create),
         routes!(access_keys::delete),
         routes!(mail::server),

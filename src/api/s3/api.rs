@@ -1,6 +1,8 @@
 //! The S3 API's entry point. It takes each request through these steps in order: route, authenticate, run the
 //! operation, report errors.
 
+mod delegated;
+
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;

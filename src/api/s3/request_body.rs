@@ -35,6 +35,7 @@ pub type Incoming = BoxBody<Bytes, BoxError>;
 pub struct RequestBody {
     incoming: Incoming,
     integrity: BodyIntegrity,
+    is_size_limited: bool,
 }
 
 /// Whether a document must have a Content-MD5 or a checksum.
@@ -51,7 +52,16 @@ pub enum DocumentChecksum {
 
 impl RequestBody {
     pub fn new(incoming: Incoming, integrity: BodyIntegrity) -> Self {
-        Self { incoming, integrity }
+        Self { incoming, integrity, is_size_limited: true }
+    }
+
+    /// Lifts the limit on the size of an upload or a copy, for a protocol that has no multipart uploads.
+    pub fn without_size_limit(self) -> Self {
+        Self { is_size_limited: false, ..self }
+    }
+
+    pub fn is_size_limited(&self) -> bool {
+        self.is_size_limited
     }
 
     /// Makes a body from a document that another API has received.
@@ -84,7 +94,8 @@ impl RequestBody {
             ChecksumClaim::Trailer(algorithm) => Some(*algorithm),
             _ => None,
         };
-        let reader = Reader { incoming: self.incoming, decoder, input: Bytes::new(), bytes: 0, trailer };
+        let Self { incoming, is_size_limited, .. } = self;
+        let reader = Reader { incoming, decoder, input: Bytes::new(), bytes: 0, is_size_limited, trailer };
         let pieces =
             futures::stream::try_unfold(Some(reader), next_piece).map(|piece| piece.map_err(BoxError::from)).boxed();
         Ok(Body { pieces, bytes, claims: BodyClaims { md5, checksum: claim } })
@@ -147,6 +158,7 @@ struct Reader {
     input: Bytes,
     /// Size of the payload so far.
     bytes: u64,
+    is_size_limited: bool,
     trailer: Option<ChecksumAlgorithm>,
 }
 
@@ -156,7 +168,9 @@ async fn next_piece(reader: Option<Reader>) -> Result<Option<(BodyPiece, Option<
     loop {
         if let Some(piece) = reader.decoder.decode(&mut reader.input)? {
             reader.bytes += piece.len() as u64;
-            check_size(reader.bytes)?;
+            if reader.is_size_limited {
+                check_size(reader.bytes)?;
+            }
             return Ok(Some((BodyPiece::Data(piece), Some(reader))));
         }
         match next_data(&mut reader.incoming).await? {

@@ -28,6 +28,7 @@ mod search;
 mod second_factor;
 mod session;
 mod sharing;
+mod ssh_keys;
 mod sync;
 mod transfers;
 mod upload;
@@ -54,6 +55,8 @@ enum Verb {
     Login(account::LoginArguments),
     /// List or change your second factors
     SecondFactor(second_factor::FactorArguments),
+    /// List or change your public keys for SFTP
+    SshKey(ssh_keys::SshKeyArguments),
     /// Request a mail with a link to set a new password
     ForgotPassword(account::UserAtServer),
     /// Use a mailed link: accept an invitation, set a new password or confirm an address
@@ -173,6 +176,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
     let verb = match verb {
         Verb::Login(login) => return account::login(&home, login, json).await,
         Verb::SecondFactor(arguments) => return second_factor::run(&home, arguments, json).await,
+        Verb::SshKey(arguments) => return ssh_keys::run(&home, arguments, json).await,
         Verb::ForgotPassword(target) => return mail_link::ask_for_link(&home, target, json).await,
         Verb::UseLink(arguments) => return mail_link::use_link(&home, arguments, json).await,
         Verb::SignedIn(verb) => verb,

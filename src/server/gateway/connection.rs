@@ -109,9 +109,30 @@ pub struct ConnectionLimit {
 impl ConnectionLimit {
     /// Returns whether to close the connection so that others can be accepted: the listener is nearly full, and the
     /// connection belongs to no known sender, or to one who has too many.
-    fn should_evict(&self, activity: &Activity) -> bool {
+    pub(crate) fn should_evict(&self, activity: &Activity) -> bool {
         self.permits.available_permits() <= self.connections_max / 16 && !activity.has_share()
     }
+}
+
+/// Sets the options of an accepted socket. Returns the client's address, if a proxy begins the connection with it.
+pub(crate) async fn prepare(
+    stream: &mut TcpStream,
+    peer: SocketAddr,
+    options: &ConnectionOptions,
+) -> Result<Option<IpAddr>, BoxError> {
+    // Header and body of a small response are two writes: without `TCP_NODELAY`, the second waits for the client's
+    // delayed ACK.
+    stream.set_nodelay(true)?;
+    if options.is_memory_scarce {
+        // Some sandboxes do not have this option, and the connection works without it.
+        let _ = SockRef::from(&*stream).set_tcp_notsent_lowat(SCARCE_UNSENT_BYTES_MAX);
+    }
+    let expects_proxy_header =
+        options.proxy_protocol_peers.as_ref().is_some_and(|proxies| proxies.is_trusted(peer.ip()));
+    if !expects_proxy_header {
+        return Ok(None);
+    }
+    Ok(timeout(options.timeouts.headers, read_proxy_header(stream)).await??)
 }
 
 /// Serves one accepted socket until it is closed.
@@ -124,20 +145,7 @@ pub async fn serve<S: Service>(
     service: S,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
-    // Header and body of a small response are two writes: without `TCP_NODELAY`, the second waits for the client's
-    // delayed ACK.
-    stream.set_nodelay(true)?;
-    if options.is_memory_scarce {
-        // Some sandboxes do not have this option, and the connection works without it.
-        let _ = SockRef::from(&stream).set_tcp_notsent_lowat(SCARCE_UNSENT_BYTES_MAX);
-    }
-    let expects_proxy_header =
-        options.proxy_protocol_peers.as_ref().is_some_and(|proxies| proxies.is_trusted(peer.ip()));
-    let proxied_address = if expects_proxy_header {
-        timeout(options.timeouts.headers, read_proxy_header(&mut stream)).await??
-    } else {
-        None
-    };
+    let proxied_address = prepare(&mut stream, peer, options).await?;
     let mut first = [TLS_HANDSHAKE];
     if options.is_tls_optional {
         timeout(options.timeouts.headers, stream.peek(&mut first)).await??;

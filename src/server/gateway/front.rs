@@ -95,17 +95,21 @@ impl<A: Api> Front<A> {
     ) -> Self {
         Self { api, admission, proxies: Proxies::new(config), stall_max: config.stall_timeout, observers, host }
     }
-}
 
-impl<A: Api> Service for Front<A> {
-    type Body = SentBody<A::Body, RequestTracker>;
+    pub(crate) fn api(&self) -> &A {
+        &self.api
+    }
 
-    async fn call(
+    /// Takes a request through all steps. The guard is held until the last byte of the response.
+    pub(crate) async fn answer<B>(
         &self,
-        request: Request<Incoming>,
+        request: Request<B>,
         connection: ConnectionInfo,
         guard: RequestGuard,
-    ) -> Response<Self::Body> {
+    ) -> Response<SentBody<A::Body, RequestTracker>>
+    where
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + Unpin + 'static,
+    {
         let id = RequestId::random();
         let client = self.proxies.client(connection.peer.ip(), connection.proxied_address, request.headers());
         let connection =
@@ -178,6 +182,19 @@ impl<A: Api> Service for Front<A> {
         let has_charged_pieces = document_bytes >= CHARGED_DOCUMENT_BYTES_MIN;
         let sending = Sending { content_length, slot, has_charged_pieces, host };
         response.map(|body| SentBody::new(body, sending, tracker))
+    }
+}
+
+impl<A: Api> Service for Front<A> {
+    type Body = SentBody<A::Body, RequestTracker>;
+
+    fn call(
+        &self,
+        request: Request<Incoming>,
+        connection: ConnectionInfo,
+        guard: RequestGuard,
+    ) -> impl Future<Output = Response<Self::Body>> + Send {
+        self.answer(request, connection, guard)
     }
 
     fn reclaim_connection(&self) {

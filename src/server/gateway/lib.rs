@@ -14,5 +14,6 @@ pub mod front;
 pub mod listener;
 mod plain_http;
 pub mod s3;
+pub mod sftp;
 pub mod tls;
 pub mod web;

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::activity::ConnectionTimeouts;
-use crate::connection::{self, ConnectionLimit, ConnectionOptions, Service};
+use crate::connection::{self, BoxError, ConnectionLimit, ConnectionOptions, Service};
 use crate::tls::Handshake;
 
 /// Pause after a failed accept, so that a process without free file descriptors does not spin.
@@ -107,20 +107,37 @@ impl Listener {
 
     /// Accepts connections until `stop`, then waits at most `shutdown_timeout` for requests in progress.
     pub async fn run<S: Service>(self, service: S, stop: CancellationToken) {
+        let tls = self.tls.clone();
+        let serve = |stream, peer, options: Arc<ConnectionOptions>, limit| {
+            let tls = tls.clone();
+            let service = service.clone();
+            let stop = stop.clone();
+            async move { connection::serve(stream, peer, tls, &options, limit, service, stop).await }
+        };
+        self.run_with(serve, || service.reclaim_connection(), &stop).await;
+    }
+
+    /// Like `run`, for any protocol. `reclaim` is called repeatedly while the listener is full.
+    pub(crate) async fn run_with<F>(
+        self,
+        serve: impl Fn(TcpStream, SocketAddr, Arc<ConnectionOptions>, ConnectionLimit) -> F,
+        reclaim: impl Fn(),
+        stop: &CancellationToken,
+    ) where
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
+    {
         let permits = Arc::new(Semaphore::new(self.connections_max.get()));
         let options = Arc::new(self.options.clone());
         let mut connections = JoinSet::new();
-        while let Some((stream, peer, permit)) = self.accept(&permits, &service, &stop).await {
+        while let Some((stream, peer, permit)) = self.accept(&permits, &reclaim, stop).await {
             while connections.try_join_next().is_some() {}
-            let tls = self.tls.clone();
-            let options = options.clone();
-            let service = service.clone();
-            let stop = stop.clone();
             let listener = self.name;
             let limit = ConnectionLimit { permits: permits.clone(), connections_max: self.connections_max.get() };
+            // Boxed, because the task would otherwise hold two copies of the future.
+            let serving = Box::pin(serve(stream, peer, options.clone(), limit));
             connections.spawn(async move {
                 let _permit = permit;
-                if let Err(error) = connection::serve(stream, peer, tls, &options, limit, service, stop).await {
+                if let Err(error) = serving.await {
                     tracing::debug!(listener, %peer, %error, "connection ended early");
                 }
             });
@@ -141,13 +158,13 @@ impl Listener {
     async fn accept(
         &self,
         permits: &Arc<Semaphore>,
-        service: &impl Service,
+        reclaim: &impl Fn(),
         stop: &CancellationToken,
     ) -> Option<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
         let permit = loop {
             tokio::select! {
                 permit = permits.clone().acquire_owned() => break permit.ok()?,
-                () = sleep(SEARCH_INTERVAL) => service.reclaim_connection(),
+                () = sleep(SEARCH_INTERVAL) => reclaim(),
                 () = stop.cancelled() => return None,
             }
         };

@@ -24,6 +24,7 @@ use onggi_observability::access;
 use onggi_observability::metrics::Metrics;
 use onggi_region_api::RegionApi;
 use onggi_s3::bucket::logging::RequestFacts;
+use onggi_sftp::call::Apis;
 use onggi_web_middleware::auth::PeerAddress;
 use onggi_web_middleware::routes::get;
 use serde_json::json;
@@ -93,6 +94,10 @@ impl Web {
         let apis = admin.router().merge(accounts.router()).merge(buckets.drive.clone().router());
         let apis = apis.merge(buckets.clone().router()).merge(description::router()).merge(onggi_console::router());
         Self { routes: TowerToHyperService::new(pages.router().merge(apis)), buckets, regions, cors }
+    }
+
+    pub fn sftp_apis(&self) -> Apis {
+        Apis { drive: self.buckets.drive.clone(), s3: self.buckets.s3.clone() }
     }
 
     pub fn regions(&self) -> &RegionApi {

@@ -74,6 +74,7 @@ use crate::startup::mounts::Mounts;
 use crate::startup::options;
 use crate::startup::options::{BoundAddresses, SharedMemory};
 use crate::startup::setup;
+use crate::startup::sftp::SftpPort;
 use crate::startup::welcome::Welcome;
 use crate::status::alarm_mail;
 use crate::status::clock;
@@ -201,6 +202,7 @@ impl Node {
         let plan = MemoryPlan::from_config(&config);
         let s3 = s3.with_connections_max(plan.s3_connections).with_memory(&plan);
         let web = web.with_connections_max(plan.web_connections).with_memory(&plan);
+        let sftp = SftpPort::bind(&config, &plan, descriptors).await?;
         log_lowered(&config, &plan);
         let shares = Shares::new(&plan);
         let s3_socket = s3.share().context("keep the socket of the S3 listener")?;
@@ -272,6 +274,7 @@ impl Node {
             memory,
             descriptors,
             drive,
+            sftp: sftp.as_ref().map(|port| port.endpoint.clone()),
             system,
             metrics,
             remote_traffic,
@@ -280,8 +283,14 @@ impl Node {
             master_keys,
             heal_lock,
         };
+        let start_sftp = sftp.map(|port| port.prepare(&parts, shares.clone()));
         match Self::start_host(parts, directories, late, join_token, s3, shares).await {
-            Ok(started) => Ok(started.into_node(early, s3_socket)),
+            Ok(started) => {
+                if let Some(start_sftp) = start_sftp {
+                    start_sftp(&started.s3);
+                }
+                Ok(started.into_node(early, s3_socket))
+            }
             Err(error) => {
                 early.web.stop().await;
                 early.peers.stop().await;
@@ -498,6 +507,7 @@ pub fn check(config: &Config) -> Result<()> {
     for (setting, path) in secrets.iter().filter_map(|(setting, path)| Some((setting, path.as_ref()?))) {
         onggi_formats::text::read_file(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
     }
+    onggi_sftp::SshServer::new(&config.sftp)?;
     setup::read(config)?;
     options::services(config, Arc::default()).map(drop)
 }

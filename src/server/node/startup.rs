@@ -11,4 +11,5 @@ pub(crate) mod member;
 pub(crate) mod mounts;
 pub(crate) mod options;
 pub(crate) mod setup;
+pub(crate) mod sftp;
 pub(crate) mod welcome;

@@ -80,7 +80,7 @@ impl AccountService {
         if !account.is_grant_valid(&grant, now) {
             return Err(AccountError::InvalidToken);
         }
-        self.record_use(token, &grant, now);
+        self.record_use(token.user, &grant, now);
         let caller = Caller {
             // The caller is cached, so `caller` adds the check for each request.
             principal: Principal::new(account.user, CredentialCheck::none()),
@@ -139,14 +139,13 @@ impl AccountService {
     }
 
     /// Records the last use in the background, so that the request does not wait.
-    fn record_use(&self, token: &Token, grant: &GrantRecord, now: LatestTime) {
+    pub(super) fn record_use(&self, user: UserId, grant: &GrantRecord, now: LatestTime) {
         if now.unix_ms.saturating_sub(grant.used_ms) < ms(TOUCH_INTERVAL) {
             return;
         }
         let Ok(permit) = self.touch_permits.clone().try_acquire_owned() else { return };
         let expires_ms = (grant.kind == GrantKind::Console).then(|| now.after(CONSOLE_SESSION_LIFETIME));
         let accounts = self.clone();
-        let user = token.user;
         let change = OwnerChange::TouchGrant(TouchGrant { grant: grant.grant, expires_ms, under: None });
         spawn(async move {
             if let Err(error) = accounts.commit(user, change).await {

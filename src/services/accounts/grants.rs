@@ -143,14 +143,19 @@ impl AccountService {
         }
     }
 
-    async fn revoke_if(&self, caller: &Caller, id: GrantId, is_expected_kind: fn(&GrantRecord) -> bool) -> Result<()> {
+    pub(super) async fn revoke_if(
+        &self,
+        caller: &Caller,
+        id: GrantId,
+        is_expected_kind: fn(&GrantRecord) -> bool,
+    ) -> Result<()> {
         let user = require_account_manager(caller)?.principal.user;
         let grant = self.grant(user, id).await?.filter(is_expected_kind).ok_or(AccountError::NotFound)?;
         self.commit(user, OwnerChange::RevokeGrant { grant: grant.grant }).await.map(drop)
     }
 
     /// Returns the grants that are still valid.
-    async fn current_grants(&self, caller: &Caller) -> Result<Vec<GrantRecord>> {
+    pub(super) async fn current_grants(&self, caller: &Caller) -> Result<Vec<GrantRecord>> {
         let user = require_account_manager(caller)?.principal.user;
         let owner = user.owner_key();
         let grants =
@@ -182,7 +187,7 @@ fn is_sign_in(grant: &GrantRecord) -> bool {
     matches!(grant.kind, GrantKind::SignIn { .. } | GrantKind::Console)
 }
 
-fn audit(caller: &Caller, action: &'static str, grant: GrantId) {
+pub(super) fn audit(caller: &Caller, action: &'static str, grant: GrantId) {
     let user = &caller.principal.name;
     tracing::info!(target: "onggi::audit", %user, action, grant = %format_args!("{:016x}", grant.0), "account changed");
 }

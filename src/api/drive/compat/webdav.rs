@@ -5,6 +5,7 @@
 //! clients delete what they do not find. The one exception is their own DELETE of a team space (`entries`).
 
 mod below;
+pub mod by_path;
 mod chunks;
 mod destination;
 mod document;

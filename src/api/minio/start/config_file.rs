@@ -56,7 +56,7 @@ impl ConfigFile {
             }
             "options" => {
                 let has_address = value.strip_prefix("address:").is_some_and(|rest| !unquoted(rest.trim()).is_empty());
-                ensure!(!has_address && !value.contains('{'), "{NO_FTP}");
+                ensure!(!has_address && !value.contains('{'), "FTP and SFTP are not read from this file. {NO_FTP}");
             }
             _ if unquoted(value).is_empty() => {}
             "version" => ensure!(["v1", "v2"].contains(&unquoted(value)), "the version must be v1 or v2"),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use crate::start::Settings;
 use crate::start::environment::Environment;
+use crate::start::{Settings, address};
 
 #[derive(Clone, Copy)]
 enum Meaning {
@@ -16,11 +16,15 @@ enum Meaning {
     Timeout(&'static str),
     Ignored(&'static str),
     Refused(&'static str),
+    /// One `KEY=VALUE` of the SFTP server. The flag is repeated for each.
+    Sftp,
 }
 
 const TUNING: Meaning = Meaning::Ignored("Onggi tunes its connections itself");
 const LOGS: Meaning = Meaning::Ignored("Onggi logs to standard error");
-pub const NO_FTP: &str = "Onggi has no FTP or SFTP server; `rclone serve` offers both for a bucket";
+pub const NO_FTP: &str = "Onggi has no FTP server; use --sftp, or `rclone serve ftp` for a bucket";
+/// Where MinIO listens if `--sftp` names no address.
+const SFTP_ADDRESS: &str = ":8022";
 
 const FLAGS: [(&str, Meaning); 20] = [
     ("idle-timeout", Meaning::Timeout("gateway.idle_timeout")),
@@ -42,7 +46,7 @@ const FLAGS: [(&str, Meaning); 20] = [
     ("log-compress", LOGS),
     ("interface", Meaning::Refused("Onggi would listen on all interfaces; give --address the IP address of that one")),
     ("ftp", Meaning::Refused(NO_FTP)),
-    ("sftp", Meaning::Refused(NO_FTP)),
+    ("sftp", Meaning::Sftp),
 ];
 
 /// The flags that `Arguments` parses.
@@ -103,6 +107,30 @@ pub fn translate(
             }
             Meaning::Ignored(why) => ignored.push(format!("{origin} is ignored: {why}")),
             Meaning::Refused(why) => bail!("{origin} is not implemented: {why}"),
+            Meaning::Sftp => translate_sftp(given, settings, ignored)?,
+        }
+    }
+    Ok(())
+}
+
+fn translate_sftp(given: &Given, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<()> {
+    for (_, argument) in given.iter().filter(|(flag, _)| *flag == "sftp") {
+        let (key, value) = argument.split_once('=').context("--sftp must be followed by KEY=VALUE")?;
+        if !settings.0.iter().any(|(_, path, _)| path == "sftp.listen") {
+            settings.set("--sftp", "sftp.listen", address(SFTP_ADDRESS)?);
+        }
+        match key {
+            "address" => settings.set("--sftp", "sftp.listen", address(value).context("--sftp address")?),
+            "ssh-private-key" => settings.set("--sftp", "sftp.host_key_files", value),
+            "pub-key-algos" | "kex-algos" | "cipher-algos" | "mac-algos" => ignored.push(format!(
+                "--sftp {key} is ignored: Onggi offers its own algorithms, and those with SHA-1 only if \
+                 ONGGI_SFTP_LEGACY_ALGORITHMS is true"
+            )),
+            "disable-password-auth" if matches!(value, "false" | "0") => {}
+            "disable-password-auth" | "trusted-user-ca-key" => {
+                bail!("--sftp {key} is not implemented: an access key signs in to SFTP with its secret")
+            }
+            _ => bail!("--sftp {key} is unknown"),
         }
     }
     Ok(())

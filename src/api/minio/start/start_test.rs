@@ -37,6 +37,17 @@ fn only_minio_command_lines_are_recognized() {
 }
 
 #[test]
+fn the_arguments_of_sftp_are_translated_ignored_or_refused() {
+    let sftp = "--sftp=ssh-private-key=/k --sftp address=127.0.0.1:3 --sftp mac-algos=hmac-sha1";
+    let settings = check(&format!("{LOCAL} {sftp}"), &[]);
+    for part in ["sftp.listen = 127.0.0.1:3\n", "sftp.host_key_files = /k\n", "--sftp mac-algos is ignored"] {
+        assert!(settings.contains(part), "{settings}");
+    }
+    assert!(check(&format!("{LOCAL} --sftp ssh-private-key=/k"), &[]).contains(":8022\n"));
+    assert!(check(&format!("{LOCAL} --sftp trusted-user-ca-key=/ca"), &[]).contains("not implemented"));
+}
+
+#[test]
 fn further_flags_are_translated_ignored_or_refused() {
     let settings = check(&format!("{LOCAL} -idle-timeout 1m30s --log-compress --memlimit=1GiB --quiet=true"), &[]);
     for part in ["gateway.idle_timeout = 90s\n", "--log-compress is ignored", "--memlimit is ignored"] {

@@ -164,7 +164,7 @@ async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
         }
         let actor = (&mut request.principal, request.restricted.as_ref());
         options.acl = admit_copy(services, actor, (&source, &target), &options, facts, &request.headers).await?;
-        if source.object.bytes > SOURCE_BYTES_MAX {
+        if source.object.bytes > SOURCE_BYTES_MAX && request.body.is_size_limited() {
             let message =
                 "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120";
             return Err(S3Error::invalid_request(message));

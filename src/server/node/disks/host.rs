@@ -47,6 +47,7 @@ use crate::resources::descriptors::Budget;
 use crate::startup::directories::{Directories, HostFile, KnownDisk};
 use crate::startup::late_disks::{self, LateDisk};
 use crate::startup::options::{BoundAddresses, SharedMemory};
+use crate::startup::sftp::SftpEndpoint;
 use crate::startup::{join, member, options};
 use crate::status::system::HostSystem;
 
@@ -80,6 +81,7 @@ pub struct HostParts {
     pub memory: SharedMemory,
     pub descriptors: Budget,
     pub drive: DriveOptions,
+    pub sftp: Option<SftpEndpoint>,
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
     pub remote_traffic: Traffic,
@@ -88,8 +90,7 @@ pub struct HostParts {
     pub authority: Option<AuthorityFiles>,
     /// The master keys, which are set when the first disk is open.
     pub master_keys: OnceLock<MasterKeys>,
-    /// A lock that is held while deciding whether to close a damaged disk, so that two damaged disks do not each rely
-    /// on the other.
+    /// Held while deciding whether to close a damaged disk, so that two damaged disks do not each rely on the other.
     pub heal_lock: Arc<tokio::sync::Mutex<()>>,
 }
 

@@ -294,7 +294,8 @@ impl LocalNode {
         let system = parts.system.clone();
         let ownership = options::s3(&parts.config).ownership;
         let admin = AdminApi::new(services.clone(), system, peering, callers, comparison, webhooks.clone(), ownership);
-        let accounts = Accounts::new(&services, &parts.config.web.redirect_uris);
+        let sftp = parts.sftp.as_ref().map(|sftp| sftp.describe(&services.master_keys));
+        let accounts = Accounts::new(&services, &parts.config.web.redirect_uris).with_sftp(sftp);
         let presigner = options::presigner(&parts.config, parts.bound);
         let drive_api = DriveApi::new(services.clone(), presigner, master_key).with_options(parts.drive.clone());
         let cors = Cors::new(&parts.config.web.origins);
