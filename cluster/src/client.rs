@@ -6,6 +6,7 @@ pub mod bucket_steps;
 pub mod disk_roles;
 mod held_view;
 pub(crate) mod job_reads;
+mod mirror_uploads;
 pub(crate) mod placement;
 mod proposal_checks;
 mod proposer;

@@ -140,7 +140,7 @@ pub fn payload_bytes(payload: &Payload) -> usize {
     payload.iter().map(Bytes::len).sum()
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "simulation"))]
 pub mod memory;
 #[cfg(test)]
 mod mesh_test;

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -24,8 +25,8 @@ use read_only::ReadOnly;
 pub use crate::metadata::remote::{RemoteId, RemoteRecord};
 pub use error::{RemoteError, RemoteErrorKind, RemoteResult};
 pub use types::{
-    ListOptions, ListedObject, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteHead, RemoteObject, RemotePart,
-    RemoteStream, RemoteUpload, RemoteWritten,
+    KeyChange, ListOptions, ListedObject, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteHead, RemoteObject,
+    RemotePart, RemoteStream, RemoteUpload, RemoteWritten,
 };
 
 pub type RemoteFuture<'a, T> = BoxFuture<'a, RemoteResult<T>>;
@@ -57,6 +58,10 @@ pub trait RemoteStore: Send + Sync + 'static {
 
     /// Replaces all tags of the object.
     fn set_tags<'a>(&'a self, key: &'a str, version: Option<&'a str>, tags: &'a Pairs) -> RemoteFuture<'a, ()>;
+
+    /// Makes a change with a signature that expires, so that the remote refuses it if it arrives more than `expiry`
+    /// after this call has ended. A remote that takes no such signatures refuses it as well.
+    fn change_within<'a>(&'a self, key: &'a str, change: KeyChange<'a>, expiry: Duration) -> RemoteFuture<'a, ()>;
 
     /// Lists the latest versions, in the order of the remote. That is the order of bytes, except at SeaweedFS.
     fn list<'a>(&'a self, options: &'a ListOptions) -> RemoteFuture<'a, ObjectPage>;

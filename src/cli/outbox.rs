@@ -112,9 +112,9 @@ fn destination_label(outbox: &Outbox) -> String {
 }
 
 /// Sends all versions of a bucket again, to restore versions that a destination has lost.
-pub async fn resync(client: &AdminClient, bucket: &str, region: Option<String>, json: bool) -> Result<()> {
+pub async fn resync(client: &AdminClient, bucket: &str, request: &SendAgain, json: bool) -> Result<()> {
     let path = format!("/outboxes/{}/resync", segment(bucket));
-    let SentAgain { destinations } = client.post(&path, &SendAgain { region }).await?;
+    let SentAgain { destinations } = client.post(&path, request).await?;
     let text = format!(
         "all versions of {bucket} are being sent again (destinations: {destinations}); run `onggi admin region status` to see the progress"
     );
@@ -124,7 +124,7 @@ pub async fn resync(client: &AdminClient, bucket: &str, region: Option<String>, 
 /// Retries the versions that could not be replicated.
 pub async fn replay(client: &AdminClient, bucket: &str, region: Option<String>, json: bool) -> Result<()> {
     let path = format!("/outboxes/{}/replay", segment(bucket));
-    let SentAgain { destinations } = client.post(&path, &SendAgain { region }).await?;
+    let SentAgain { destinations } = client.post(&path, &SendAgain { region, replace_newer: false }).await?;
     output::done(json, &format!("failed versions of {bucket} are being sent again (destinations: {destinations})"))
 }
 
@@ -147,12 +147,20 @@ pub async fn verify(client: &AdminClient, bucket: &str, region: Option<String>, 
     line.end();
     if json {
         let to_json = |(to, compared): &(String, ComparedOutbox)| {
-            let ComparedOutbox { versions_seen: seen, missing, extra, different, .. } = compared;
-            json!({ "to": to, "versions_seen": seen, "missing": missing, "extra": extra, "different": different })
+            let ComparedOutbox { versions_seen: seen, missing, extra, different, newer, .. } = compared;
+            json!({ "to": to, "versions_seen": seen, "missing": missing, "extra": extra, "different": different, "newer": newer })
         };
         output::print_json(&verified.iter().map(to_json).collect::<Vec<_>>())?;
     } else {
         verified.iter().for_each(|(to, compared)| print_compared(to, compared));
+    }
+    let newer: usize = verified.iter().map(|(_, compared)| compared.newer.len()).sum();
+    if newer > 0 {
+        bail!(
+            "the mirror has {}, as after the restore of a backup. Copy what you need into the bucket; `onggi admin remote \
+             resync {bucket} --replace-newer` replaces the rest with the bucket's older objects",
+            counted(newer, "newer object", "newer objects")
+        );
     }
     match verified.iter().map(|(_, compared)| differences(compared).count()).sum::<usize>() {
         0 => Ok(()),
@@ -177,6 +185,7 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
         all.missing.extend(page.missing);
         all.extra.extend(page.extra);
         all.different.extend(page.different);
+        all.newer.extend(page.newer);
         all.next = page.next;
         let count = differences(&all).count();
         line.show(format!(
@@ -192,19 +201,20 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
 
 /// Lists the versions that differ, each with a description of the difference.
 fn differences(compared: &ComparedOutbox) -> impl Iterator<Item = (&ObjectVersion, &'static str)> {
-    let ComparedOutbox { missing, extra, different, .. } = compared;
-    let all = [(missing, "missing there"), (extra, "only there"), (different, "different there")];
+    let ComparedOutbox { missing, extra, different, newer, .. } = compared;
+    let all =
+        [(missing, "missing there"), (extra, "only there"), (different, "different there"), (newer, "newer there")];
     all.into_iter().flat_map(|(versions, difference)| versions.iter().map(move |version| (version, difference)))
 }
 
 fn print_compared(to: &str, compared: &ComparedOutbox) {
-    let ComparedOutbox { versions_seen, missing, extra, different, .. } = compared;
+    let ComparedOutbox { versions_seen, missing, extra, different, newer, .. } = compared;
     println!(
         "{to}: {} compared, {} missing there, {} only there, {} different",
         counted(versions_seen, "version", "versions"),
         missing.len(),
         extra.len(),
-        different.len()
+        different.len() + newer.len()
     );
     let row = |(version, difference): (&ObjectVersion, &str)| {
         vec![version.key.clone(), version.version_id.clone(), difference.into()]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use onggi_admin::message::{
-    Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
+    Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions, SendAgain,
     UpdateRegion,
 };
 use onggi_cli_support::https::AdminClient;
@@ -130,7 +130,9 @@ pub async fn run(client: &AdminClient, command: RegionCommand, json: bool) -> Re
             print_regions(regions, json)
         }
         RegionCommand::Status => outbox::print_status(client, json).await,
-        RegionCommand::Resync { bucket, region } => outbox::resync(client, &bucket, region, json).await,
+        RegionCommand::Resync { bucket, region } => {
+            outbox::resync(client, &bucket, &SendAgain { region, replace_newer: false }, json).await
+        }
         RegionCommand::Replay { bucket, region } => outbox::replay(client, &bucket, region, json).await,
         RegionCommand::Remove { name } => {
             client.delete(&path(&name)).await?;

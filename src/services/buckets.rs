@@ -10,7 +10,7 @@ pub mod read_events;
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::user_keys::ListBuckets;
@@ -22,6 +22,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::usage::{self, History};
 use onggi_observability::recent;
+use tokio::time::{Instant, sleep};
 
 use super::drive;
 use super::error::{Error, Result};
@@ -114,14 +115,29 @@ impl BucketService {
     pub async fn delete(&self, principal: &Principal, name: &BucketName) -> Result<()> {
         let (owner, record) = self.get_with_owner(principal, name).await?;
         let Some(bucket) = SourcedBucket::new(owner, &record) else {
-            return self.metadata.delete_bucket(principal.user, name).await;
+            return self.delete_after_mirrors(principal.user, name).await;
         };
         if !Box::pin(self.sources.is_exhausted(&bucket)).await? {
             return Err(Error::Refused(Refusal::BucketNotEmpty));
         }
-        self.metadata.delete_bucket(principal.user, name).await?;
+        self.delete_after_mirrors(principal.user, name).await?;
         Box::pin(self.sources.release(&bucket)).await;
         Ok(())
+    }
+
+    /// Clients delete a bucket right after its last object, when its mirrors have not sent that delete yet.
+    async fn delete_after_mirrors(&self, owner: UserId, name: &BucketName) -> Result<()> {
+        // Clients give up after a minute.
+        const WAIT_MAX: Duration = Duration::from_secs(40);
+        const PAUSE: Duration = Duration::from_millis(500);
+        let deadline = Instant::now() + WAIT_MAX;
+        loop {
+            match self.metadata.delete_bucket(owner, name).await {
+                Err(Error::Refused(Refusal::MirrorBehind)) if Instant::now() < deadline => {}
+                result => return result,
+            }
+            sleep(PAUSE).await;
+        }
     }
 
     /// Deletes a bucket of the caller with all its content.

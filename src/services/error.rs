@@ -311,6 +311,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::StaleReservation
         | Refusal::StalePartitionMap
         | Refusal::BucketNotEmpty
+        | Refusal::MirrorBehind
         | Refusal::PreconditionFailed
         | Refusal::TokenExpired
         | Refusal::TokenUsed { .. }

@@ -90,6 +90,7 @@ fn reason_for_refusal(refusal: &Refusal) -> Option<Reason> {
         Refusal::BucketNameTaken => Reason::BucketNameTaken,
         Refusal::BucketOwnedByYou => Reason::BucketOwnedByYou,
         Refusal::BucketNotEmpty => Reason::BucketNotEmpty,
+        Refusal::MirrorBehind => Reason::MirrorBehind,
         Refusal::OtherRange { .. } | Refusal::RangeBusy | Refusal::BucketDivided => Reason::RangeBusy,
         Refusal::InvalidMove => Reason::InvalidRangeMove,
         Refusal::TooManyRanges { max } => Reason::TooManyRanges { max },

@@ -169,7 +169,7 @@ async fn fill_waiting(bucket: &Bucket<'_>) {
     bucket.mark_replicated().await;
 }
 
-/// Leaves a check and an open upload of a mirror. Its remote has no key, so they stay.
+/// Leaves a key that waits, a check, a lease and an open upload of a mirror. Its remote has no key, so they stay.
 async fn fill_mirrored(bucket: &Bucket<'_>) {
     let store = bucket.store;
     store.commit_system(MemoryRemote::add_change("mirror")).await;
@@ -178,14 +178,22 @@ async fn fill_mirrored(bucket: &Bucket<'_>) {
     let set = SetReplication { bucket: bucket.id, role: String::new(), rules: vec![rule] };
     bucket.commit(OwnerChange::SetReplication(set)).await;
     let version = bucket.put("sent", SMALL).await;
+    bucket.put("waits", SMALL).await;
+    let clock = version.clock() + 1;
     let upload = Some(MirrorUploadRecord { remote, id: "open".to_owned(), version });
     let results = vec![
-        MirrorResult::RowSettled { clock: version.clock() + 1, result: Settlement::Delivered, checks: Checks::Object },
+        MirrorResult::RowSettled { clock, changed: clock, result: Settlement::Delivered, checks: Checks::Object },
+        MirrorResult::LeaseWanted { sender: 1, wait_ms: 0 },
         MirrorResult::UploadChanged { key: "sent".to_owned(), upload },
     ];
     let settle = SettleMirror { bucket: bucket.id, destination: DestinationId(1), results, refusal: None };
     bucket.commit(OwnerChange::SettleMirror(settle)).await;
-    let mirror = Some(MirrorRecord { user: bucket.user, bucket: bucket.id, name: bucket.name.to_owned() });
+    let mirror = Some(MirrorRecord {
+        user: bucket.user,
+        bucket: bucket.id,
+        name: bucket.name.to_owned(),
+        replaces_before_ms: 0,
+    });
     store.commit_system(SystemChange::AssignMirror { remote, mirror }).await;
 }
 

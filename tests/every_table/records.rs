@@ -159,6 +159,8 @@ impl Store {
             Key::Bucket(_, BucketKey::Replication(ReplicationKey::Counts(_))) => {
                 OutboxCounts { refusal: String::new(), ..Record::from_bytes(&value).unwrap() }.to_bytes()
             }
+            // The sender renews it.
+            Key::Bucket(_, BucketKey::Replication(ReplicationKey::MirrorLease)) => Bytes::new(),
             // A restore makes every remote read-only.
             Key::System(SystemKey::Remote(_)) => {
                 RemoteRecord { is_read_only: true, ..Record::from_bytes(&value).unwrap() }.to_bytes()

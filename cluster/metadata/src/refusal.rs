@@ -207,6 +207,9 @@ refusals! {
     152 => NodeHoldsVolumes { volumes: u32 } (
         "{volumes} volumes are on the disk or being moved to it; drain it and wait until it is empty"
     ),
+    154 => MirrorBehind (
+        "the bucket's mirror has not sent all deletes yet: try again later, or remove the replication rule to drop them"
+    ),
     160 => NoSuchNamedKey ("there is no such encryption key; `onggi admin encryption-key list` shows them"),
     161 => NamedKeyExists ("there is already an encryption key with this name"),
     162 => StaleNamedKey ("the encryption key was changed in the meantime; try again"),

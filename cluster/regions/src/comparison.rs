@@ -53,6 +53,8 @@ pub struct ComparisonPage {
     pub extra: Vec<NamedVersion>,
     /// Versions with a different size or ETag at the destination, or with older tags there.
     pub different: Vec<NamedVersion>,
+    /// Versions in whose place a mirror has a newer object.
+    pub newer: Vec<NamedVersion>,
     /// Where the next page continues. `None`: this is the last page.
     pub next: Option<NamedVersion>,
     /// The aliases of those versions in the bucket that have one.

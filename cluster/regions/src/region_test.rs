@@ -51,6 +51,7 @@ use crate::test_rules::{NAME_RULES, translate_policy};
 use crate::{RegionCall, RegionLink, RegionMethod, RegionReceiver, RegionSender};
 
 const BUCKET: BucketId = BucketId(1);
+const WRITE_EXPIRY: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The number of pieces of large versions that can be sent at once.
 const PIECES_MAX: u32 = 1_000;
@@ -111,7 +112,7 @@ impl Region {
 
     fn begin_to_send(&self, link: Arc<dyn RegionLink>) {
         let sender = RegionSender::new(self.cluster.metadata(), self.cluster.data(), self.keys(), link);
-        tokio::spawn(sender.run(self.stop.clone()));
+        tokio::spawn(sender.with_write_expiry(WRITE_EXPIRY).run(self.stop.clone()));
     }
 
     async fn put(&self, key: &str, bytes: usize) {

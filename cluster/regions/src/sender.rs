@@ -21,6 +21,7 @@ mod opaque;
 mod recipient;
 mod rows;
 mod tasks;
+mod tiers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +53,8 @@ pub use bucket_state::Lag;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for making sure that this disk's copy of the system group is not stalled, while it shows nothing to send.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// Applies until `with_write_expiry` is called.
+const WRITE_EXPIRY: Duration = Duration::from_secs(20);
 /// Outboxes that are checked for rows at once.
 const CHECKS_AT_ONCE_MAX: usize = 64;
 
@@ -90,11 +93,16 @@ impl RegionSender {
             lags: Lags::default(),
             marks: MarkQueues::default(),
             permits: RegionPermits::default(),
-            remote_states: RemoteStates::default(),
+            remote_states: RemoteStates::new(WRITE_EXPIRY),
             tasks: SenderTasks::default(),
             check_permits: Arc::new(Semaphore::new(CHECKS_AT_ONCE_MAX)),
             bucket_list: Arc::default(),
         }
+    }
+
+    /// Sets how long a write to a mirror is valid, and so how long its key waits before the next one.
+    pub fn with_write_expiry(self, expiry: Duration) -> Self {
+        Self { remote_states: RemoteStates::new(expiry), ..self }
     }
 
     /// Returns what the destinations lack, summed over the key ranges of each bucket that this node is responsible for.

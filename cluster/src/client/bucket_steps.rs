@@ -203,6 +203,7 @@ impl MetadataClient {
             self.release_bucket_name(&name, record.reservation).await?;
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
+        let uploads = Box::pin(self.mirror_uploads(BucketSpace::new(record.key(), bucket))).await?;
         self.commit(Change::System(SystemChange::MarkDropped { user: owner, bucket })).await?;
         let change = Change::Owner { owner: record.key(), change: OwnerChange::DropBucket { bucket } };
         let outcome = match self.commit(change).await? {
@@ -217,6 +218,7 @@ impl MetadataClient {
             refused => return Ok(refused),
         }
         self.release_bucket_name(&name, record.reservation).await?;
+        Box::pin(self.abort_mirror_uploads(uploads)).await;
         Ok(Outcome::Done)
     }
 
@@ -231,6 +233,7 @@ impl MetadataClient {
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
         let change = Change::Owner { owner: record.key(), change: OwnerChange::DeleteBucket { bucket } };
+        let uploads = Box::pin(self.mirror_uploads(BucketSpace::new(record.key(), bucket))).await?;
         let mut merges_left = MERGES_MAX;
         loop {
             match self.commit(change.clone()).await? {
@@ -248,6 +251,7 @@ impl MetadataClient {
             }
         }
         self.release_bucket_name(&name, record.reservation).await?;
+        Box::pin(self.abort_mirror_uploads(uploads)).await;
         Ok(Outcome::Done)
     }
 

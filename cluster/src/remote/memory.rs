@@ -18,13 +18,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::client::{MetadataClient, Route};
 use crate::metadata::command::Change;
-use crate::metadata::object::Pairs;
+use crate::metadata::object::{ObjectHeaders, Pairs};
 use crate::metadata::remote::{RemoteChange, RemoteSettings, remote_by_name};
 use crate::metadata::system_change::SystemChange;
 use crate::remote::{
-    ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteConnector, RemoteError, RemoteErrorKind,
-    RemoteFuture, RemoteHead, RemoteId, RemoteObject, RemotePart, RemoteRecord, RemoteResult, RemoteStore,
-    RemoteUpload, RemoteWritten,
+    KeyChange, ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteConnector, RemoteError,
+    RemoteErrorKind, RemoteFuture, RemoteHead, RemoteId, RemoteObject, RemotePart, RemoteRecord, RemoteResult,
+    RemoteStore, RemoteUpload, RemoteWritten,
 };
 use bucket::Bucket;
 
@@ -49,6 +49,11 @@ pub struct Faults {
     pub late_max: Duration,
     pub is_down: bool,
     pub is_full: bool,
+    pub ignores_conditions: bool,
+    /// The remote accepts a request whose signature has expired.
+    pub ignores_expiry: bool,
+    /// The remote denies every request whose signature expires soon.
+    pub refuses_expiry: bool,
 }
 
 /// Clones share the bucket.
@@ -75,8 +80,12 @@ impl State {
         longest.mul_f64(self.random.random())
     }
 
-    fn apply_later(&mut self, change: LateChange) {
-        let due = Instant::now() + self.up_to(self.faults.late_max);
+    fn apply_later(&mut self, change: LateChange, expiry: Option<Duration>) {
+        let delay = self.up_to(self.faults.late_max);
+        if expiry.is_some_and(|expiry| delay > expiry) && !self.faults.ignores_expiry {
+            return;
+        }
+        let due = Instant::now() + delay;
         let position = self.late.partition_point(|(other, _)| *other <= due);
         self.late.insert(position, (due, change));
     }
@@ -129,7 +138,9 @@ impl MemoryRemote {
     }
 
     pub fn set_faults(&self, faults: Faults) {
-        self.state().faults = faults;
+        let mut state = self.state();
+        state.faults = faults;
+        state.bucket.ignores_conditions = faults.ignores_conditions;
     }
 
     pub fn set_versioned(&self, is_versioned: bool) {
@@ -156,6 +167,11 @@ impl MemoryRemote {
     /// Returns the versions of a key, oldest first. `None` is a delete marker.
     pub fn versions(&self, key: &str) -> Vec<Option<MemoryObject>> {
         self.state().bucket.versions(key)
+    }
+
+    /// Returns the state of a key after each change that has taken effect. `None` follows a delete.
+    pub fn history(&self, key: &str) -> Vec<Option<(ObjectHeaders, Pairs)>> {
+        self.state().bucket.history.get(key).cloned().unwrap_or_default()
     }
 
     pub fn open_uploads(&self) -> Vec<RemoteUpload> {
@@ -238,17 +254,30 @@ impl MemoryRemote {
         name: &'static str,
         change: impl Fn(&mut Bucket) -> RemoteResult<T> + Send + 'static,
     ) -> RemoteResult<T> {
+        self.expiring_change(name, None, change).await
+    }
+
+    async fn expiring_change<T>(
+        &self,
+        name: &'static str,
+        expiry: Option<Duration>,
+        change: impl Fn(&mut Bucket) -> RemoteResult<T> + Send + 'static,
+    ) -> RemoteResult<T> {
         let serve = |state: &mut State| {
             let faults = state.faults;
+            if faults.refuses_expiry && expiry.is_some() {
+                return Err(RemoteError::new(RemoteErrorKind::Denied, "the remote takes no such signatures"));
+            }
             if faults.is_full && matches!(name, "put" | "put_part") {
                 return Err(RemoteError::new(RemoteErrorKind::Full, "the remote is full"));
             }
             let is_late = state.happens(faults.late);
             let response = if is_late { Err(broken()) } else { change(&mut state.bucket) };
             if is_late || (response.is_ok() && state.happens(faults.repeat)) {
-                state.apply_later(Box::new(move |bucket| {
+                let later = move |bucket: &mut Bucket| {
                     let _unheard = change(bucket);
-                }));
+                };
+                state.apply_later(Box::new(later), expiry);
             }
             response
         };
@@ -324,10 +353,28 @@ impl RemoteStore for MemoryRemote {
         let key = key.to_owned();
         let version = version.map(str::to_owned);
         let tags = tags.clone();
-        Box::pin(self.change("set_tags", move |bucket| {
-            bucket.find(&key, version.as_deref())?.set_tags(tags.clone());
-            Ok(())
-        }))
+        Box::pin(self.change("set_tags", move |bucket| bucket.set_tags(&key, version.as_deref(), &tags)))
+    }
+
+    fn change_within<'a>(&'a self, key: &'a str, change: KeyChange<'a>, expiry: Duration) -> RemoteFuture<'a, ()> {
+        let key = key.to_owned();
+        let expiry = Some(expiry);
+        match change {
+            KeyChange::Put(options, body) => Box::pin(async move {
+                let options = options.clone();
+                let body = receive(body).await?;
+                self.expiring_change("put", expiry, move |bucket| bucket.put(&key, &options, body.clone()).map(drop))
+                    .await
+            }),
+            KeyChange::Delete => Box::pin(self.expiring_change("delete", expiry, move |bucket| {
+                bucket.delete(&key, None);
+                Ok(())
+            })),
+            KeyChange::SetTags(tags) => {
+                let tags = tags.clone();
+                Box::pin(self.expiring_change("set_tags", expiry, move |bucket| bucket.set_tags(&key, None, &tags)))
+            }
+        }
     }
 
     fn list<'a>(&'a self, options: &'a ListOptions) -> RemoteFuture<'a, ObjectPage> {

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::metadata::object::Pairs;
 use crate::remote::{
-    ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteError, RemoteErrorKind, RemoteFuture,
-    RemoteHead, RemoteObject, RemotePart, RemoteStore, RemoteUpload, RemoteWritten,
+    KeyChange, ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteError, RemoteErrorKind,
+    RemoteFuture, RemoteHead, RemoteObject, RemotePart, RemoteStore, RemoteUpload, RemoteWritten,
 };
 
 pub(super) struct ReadOnly {
@@ -74,6 +75,10 @@ impl RemoteStore for ReadOnly {
     }
 
     fn set_tags<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: &'a Pairs) -> RemoteFuture<'a, ()> {
+        self.refuse()
+    }
+
+    fn change_within<'a>(&'a self, _: &'a str, _: KeyChange<'a>, _: Duration) -> RemoteFuture<'a, ()> {
         self.refuse()
     }
 

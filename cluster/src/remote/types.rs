@@ -78,6 +78,13 @@ pub struct PutOptions {
     pub if_absent: bool,
 }
 
+/// A change of the latest version of a key.
+pub enum KeyChange<'a> {
+    Put(&'a PutOptions, RemoteBody),
+    Delete,
+    SetTags(&'a Pairs),
+}
+
 /// The body of an object or a part. The remote stores nothing unless the stream ends without an error after `bytes`.
 pub struct RemoteBody {
     pub bytes: u64,

@@ -61,6 +61,9 @@ const UNRELIABLE: Faults = Faults {
     late_max: Duration::from_secs(25),
     is_down: false,
     is_full: false,
+    ignores_conditions: false,
+    ignores_expiry: false,
+    refuses_expiry: false,
 };
 
 /// Returns whether the run of this seed has a tier. Runs that measure space or count disks have none.

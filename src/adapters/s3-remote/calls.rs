@@ -7,8 +7,8 @@ use futures::TryStreamExt;
 use http::{Method, StatusCode};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::remote::{
-    ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteError, RemoteErrorKind, RemoteFuture,
-    RemoteHead, RemoteObject, RemotePart, RemoteResult, RemoteStore, RemoteUpload, RemoteWritten,
+    KeyChange, ListOptions, ObjectPage, PutOptions, ReadOptions, RemoteBody, RemoteError, RemoteErrorKind,
+    RemoteFuture, RemoteHead, RemoteObject, RemotePart, RemoteResult, RemoteStore, RemoteUpload, RemoteWritten,
 };
 
 use crate::client::{Call, Client};
@@ -261,6 +261,23 @@ impl RemoteStore for Client {
         Box::pin(async move {
             let call = self.object(Method::PUT, key)?.query("tagging", "").query_if("versionId", version);
             self.confirm(call.document(documents::tagging(tags))).await
+        })
+    }
+
+    fn change_within<'a>(&'a self, key: &'a str, change: KeyChange<'a>, expiry: Duration) -> RemoteFuture<'a, ()> {
+        Box::pin(async move {
+            let method = if matches!(change, KeyChange::Delete) { Method::DELETE } else { Method::PUT };
+            let call = self.object(method, key)?.expiry(expiry);
+            match change {
+                KeyChange::Put(options, body) => {
+                    let call = call.headers(headers::for_object(options)).headers(headers::for_conditions(options));
+                    self.send_upload(call, body).await.map(drop)
+                }
+                KeyChange::Delete => unless_gone(self.confirm(call).await, RemoteErrorKind::NotFound),
+                KeyChange::SetTags(tags) => {
+                    self.confirm(call.query("tagging", "").document(documents::tagging(tags))).await
+                }
+            }
         })
     }
 

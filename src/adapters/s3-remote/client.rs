@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,18 +16,19 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use onggi_cluster::metadata::remote::RemoteSettings;
 use onggi_cluster::remote::{RemoteBody, RemoteError, RemoteErrorKind, RemoteResult, RemoteStream};
+use onggi_formats::http::timestamp::parse_http_date;
 use onggi_formats::http::xml_reader::Element;
 use onggi_formats::key_pair::KeyPair;
 use onggi_formats::percent::segment;
 use onggi_outbound::client::HttpClient;
-use onggi_outbound::signing::{SignableBody, sign_request};
+use onggi_outbound::signing::{SignableBody, presign_request, sign_request};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::body::{self, Bandwidth, Progress};
 use crate::failure::{self, ErrorResponse};
-use crate::{Counters, documents};
+use crate::{Counters, documents, headers};
 
 /// How long a remote may be silent.
 pub const STALL: Duration = Duration::from_secs(30);
@@ -60,12 +61,14 @@ pub struct Call {
     stall: Duration,
     /// Whether the remote's refusal of the key means that it has no such object.
     needs_existing_key: bool,
+    /// How long the signature is valid, if not for as long as the remote chooses.
+    expiry: Option<Duration>,
 }
 
 impl Call {
     fn new(method: Method, path: String) -> Self {
         let payload = Payload::Document(Bytes::new());
-        Self { method, path, headers: Vec::new(), payload, stall: STALL, needs_existing_key: false }
+        Self { method, path, headers: Vec::new(), payload, stall: STALL, needs_existing_key: false, expiry: None }
     }
 
     pub fn query(mut self, name: &str, value: &str) -> Self {
@@ -88,6 +91,10 @@ impl Call {
 
     pub fn header(self, name: &str, value: String) -> Self {
         self.headers(vec![(name.to_owned(), value)])
+    }
+
+    pub fn expiry(self, expiry: Duration) -> Self {
+        Self { expiry: Some(expiry), ..self }
     }
 
     pub fn stall(self, stall: Duration) -> Self {
@@ -118,6 +125,8 @@ pub struct Client {
     pub settings: RemoteSettings,
     /// The region that the remote has asked for, if it is not that of the settings.
     pub demanded_region: Mutex<Option<String>>,
+    /// The date of the last response, and when it arrived.
+    last_date: Mutex<Option<(SystemTime, Instant)>>,
     keys: KeyPair,
     http: HttpClient<RequestBody>,
     up: Bandwidth,
@@ -140,6 +149,7 @@ impl Client {
         Self {
             settings,
             demanded_region: Mutex::new(None),
+            last_date: Mutex::new(None),
             keys,
             http,
             up,
@@ -197,7 +207,10 @@ impl Client {
         let request = self.signed(call, &progress).await?;
         self.counters.requests.fetch_add(1, Relaxed);
         let error = match progress.wait_for(self.http.request(request)).await {
-            Some(Ok(response)) => return Ok(response),
+            Some(Ok(response)) => {
+                self.note_date(&response);
+                return Ok(response);
+            }
             Some(Err(error)) => failure::from_transport(endpoint, &error, error.is_connect()),
             None => {
                 let message = format!("{endpoint} has not responded for {} s", stall.as_secs());
@@ -207,8 +220,20 @@ impl Client {
         Err(self.count(error))
     }
 
+    fn note_date(&self, response: &Response<Incoming>) {
+        let seconds = headers::text(response.headers(), "date").as_deref().and_then(parse_http_date);
+        if let Some(date) = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds))) {
+            *self.last_date.lock() = Some((date, Instant::now()));
+        }
+    }
+
+    /// Returns a time that the remote's clock has reached. That clock decides when a signature expires.
+    fn remote_time(&self) -> SystemTime {
+        self.last_date.lock().map_or_else(SystemTime::now, |(date, arrived_at)| date + arrived_at.elapsed())
+    }
+
     async fn signed(&self, call: Call, progress: &Progress) -> RemoteResult<Request<RequestBody>> {
-        let Call { method, path, headers, payload, .. } = call;
+        let Call { method, path, headers, payload, expiry, .. } = call;
         let has_length = matches!(method, Method::PUT | Method::POST);
         let (bytes, body, document) = match payload {
             Payload::Document(document) => (document.len() as u64, whole(document.clone()), Some(document)),
@@ -228,7 +253,11 @@ impl Client {
         let mut request = head.body(body).map_err(|error| invalid(error.to_string()))?;
         let region = self.demanded_region.lock().clone().unwrap_or_else(|| self.settings.region.clone());
         let signed = document.as_deref().map_or(SignableBody::UnsignedPayload, SignableBody::Bytes);
-        sign_request(&mut request, &self.keys, ("s3", &region), signed).map_err(|error| invalid(error.to_string()))?;
+        let signing = match expiry {
+            Some(expiry) => presign_request(&mut request, &self.keys, ("s3", &region), self.remote_time(), expiry),
+            None => sign_request(&mut request, &self.keys, ("s3", &region), signed),
+        };
+        signing.map_err(|error| invalid(error.to_string()))?;
         for (name, value) in unsigned {
             let name = HeaderName::try_from(name).map_err(|error| invalid(error.to_string()))?;
             let value = HeaderValue::try_from(value.into_bytes()).map_err(|error| invalid(error.to_string()))?;

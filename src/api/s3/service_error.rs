@@ -144,6 +144,7 @@ fn from_refusal(refusal: Refusal) -> S3Error {
     match refusal {
         Refusal::NoSuchBucket => S3Error::new(ErrorCode::NoSuchBucket),
         Refusal::BucketNotEmpty => S3Error::new(ErrorCode::BucketNotEmpty),
+        Refusal::MirrorBehind => S3Error::with_message(ErrorCode::BucketNotEmpty, refusal.to_string()),
         Refusal::BucketNameTaken => S3Error::new(ErrorCode::BucketAlreadyExists),
         Refusal::BucketOwnedByYou => S3Error::new(ErrorCode::BucketAlreadyOwnedByYou),
         Refusal::TooManyBuckets { .. } => S3Error::new(ErrorCode::TooManyBuckets),

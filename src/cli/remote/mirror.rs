@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use onggi_admin::message::SetMirror;
+use onggi_admin::message::{SendAgain, SetMirror};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
 use onggi_formats::percent::segment;
@@ -31,7 +31,12 @@ pub enum MirrorCommand {
     /// Compare a bucket with its replicas, without changing anything
     Verify { bucket: String },
     /// Send what the mirrors and other replicas of a bucket have lost
-    Resync { bucket: String },
+    Resync {
+        bucket: String,
+        /// Also replace or delete the objects that are newer at a mirror, as after the restore of a backup
+        #[arg(long)]
+        replace_newer: bool,
+    },
     /// Retry versions of a bucket that could not be replicated
     Replay { bucket: String },
 }
@@ -53,7 +58,9 @@ pub async fn run(client: &AdminClient, command: MirrorCommand, json: bool) -> Re
         }
         MirrorCommand::Status => outbox::print_status(client, json).await,
         MirrorCommand::Verify { bucket } => outbox::verify(client, &bucket, None, json).await,
-        MirrorCommand::Resync { bucket } => outbox::resync(client, &bucket, None, json).await,
+        MirrorCommand::Resync { bucket, replace_newer } => {
+            outbox::resync(client, &bucket, &SendAgain { region: None, replace_newer }, json).await
+        }
         MirrorCommand::Replay { bucket } => outbox::replay(client, &bucket, None, json).await,
     }
 }

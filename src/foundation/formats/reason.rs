@@ -174,6 +174,7 @@ reasons! {
     "bucket_name_taken" => BucketNameTaken,
     "bucket_owned_by_you" => BucketOwnedByYou,
     "bucket_not_empty" => BucketNotEmpty,
+    "mirror_behind" => MirrorBehind,
 
     // Signing in, passwords and second factors.
     "csrf_mismatch" => CsrfMismatch,

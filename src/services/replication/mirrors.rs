@@ -17,6 +17,7 @@ use onggi_cluster::metadata::view::MetadataView;
 
 use crate::access::credential_check::CredentialCheck;
 use crate::error::{Error, Result};
+use crate::fresh;
 use crate::name::BucketName;
 use crate::objects::bucket_view;
 use crate::remotes::Role;
@@ -58,7 +59,7 @@ impl ReplicationService {
             Ok(assigned)
         };
         let mut mirrors = Vec::new();
-        for (remote, MirrorRecord { user, bucket, name }) in self.metadata.read_system(read).await? {
+        for (remote, MirrorRecord { user, bucket, name, .. }) in self.metadata.read_system(read).await? {
             let Some(RuledBucket { rules, .. }) = self.assigned_bucket(user, bucket).await? else { continue };
             let destination = Destination::from_remote(&remote);
             let rule = rules.rules.into_iter().find(|rule| rule.destination == destination && rule.enabled);
@@ -129,6 +130,26 @@ impl ReplicationService {
         Ok(())
     }
 
+    /// Allows the mirrors of a bucket to replace or delete the newer objects that their remotes have now. With `region`,
+    /// it applies only to that destination.
+    pub async fn allow_replacing_newer(&self, name: &BucketName, region: Option<&str>) -> Result<()> {
+        let bucket = self.ruled_bucket(name).await?;
+        let destinations = bucket.rules.destinations.iter().map(|known| &known.destination);
+        let selected = destinations.filter(|destination| region.is_none_or(|region| destination.region == region));
+        let remotes: Vec<&str> = selected.filter_map(Destination::remote).collect();
+        if remotes.is_empty() {
+            return Err(Error::Refused(Refusal::NoSuchDestination));
+        }
+        for name in remotes {
+            let Some((remote, Some(mirror))) = self.remote_with_mirror(name).await? else { continue };
+            if bucket.is(&mirror) {
+                let mirror = Some(MirrorRecord { replaces_before_ms: fresh::unix_ms(), ..mirror });
+                self.metadata.commit_system(SystemChange::AssignMirror { remote: remote.id, mirror }).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a rule of the bucket may name the remote. An admin's rule assigns the remote to the bucket.
     pub(super) async fn check_remote(
         &self,
@@ -167,7 +188,8 @@ impl ReplicationService {
             let change = OwnerChange::RefillOutbox { bucket: record.id, refill };
             self.metadata.commit(check, user.key_of(record.id), change).await?;
         }
-        let mirror = Some(MirrorRecord { user: *user, bucket: record.id, name: record.name.clone() });
+        let mirror =
+            Some(MirrorRecord { user: *user, bucket: record.id, name: record.name.clone(), replaces_before_ms: 0 });
         self.metadata.commit_system(SystemChange::AssignMirror { remote: remote.id, mirror }).await.map(drop)
     }
 

@@ -43,11 +43,12 @@ impl IndexedRange {
                 ReplicationKey::DeadLetter { .. } => Some(DeadLetterRecord::from_bytes(value)?.row.key),
                 ReplicationKey::AbsentVersion(_) => AbsentVersionRecord::from_bytes(value)?.key,
                 ReplicationKey::MirrorCheck { .. } => Some(MirrorCheckRecord::from_bytes(value)?.key),
-                ReplicationKey::MirrorUpload { key, .. } => Some(key),
+                ReplicationKey::MirrorUpload { key, .. } | ReplicationKey::MirrorKey { key, .. } => Some(key),
                 ReplicationKey::Rules
                 | ReplicationKey::Counts(_)
                 | ReplicationKey::Resync(_)
                 | ReplicationKey::MirroredBucket
+                | ReplicationKey::MirrorLease
                 | ReplicationKey::Marks => None,
             },
             // These are stored by name (`BucketSpace::named_rows`).
@@ -79,7 +80,7 @@ impl IndexedRange {
     }
 
     /// Returns the tables for which `name_of` has a name, in the order of their keys.
-    fn tables(&self) -> [KeyRange; 8] {
+    fn tables(&self) -> [KeyRange; 9] {
         let space = self.space;
         [
             OwnerSpace(space.owner).all_events(),
@@ -90,6 +91,7 @@ impl IndexedRange {
             space.absent_versions(),
             space.all_mirror_checks(),
             space.all_mirror_uploads(),
+            space.all_mirror_keys(),
         ]
     }
 

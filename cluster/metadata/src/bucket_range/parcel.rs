@@ -20,6 +20,7 @@ use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::Refusal;
 use crate::replication::OutboxRecord;
 use crate::replication::apply::rows::RefillPlan;
+use crate::replication::mirror::MirrorKeyRecord;
 use crate::view::KeyRange;
 
 /// Object names with all their rows, on their way to the range `target`.
@@ -209,6 +210,7 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
         refills.extend(range.shared.refills.iter().filter(|refill| refill.version > parcel.settings_version));
     }
     bucket.draft.put(space.bucket(), &bucket.record);
+    bucket.end_mirror_lease();
     let plan = |refill: &Refill| RefillPlan::new(&bucket, refill.destination, refill.with_replicas, refill.repair);
     let plans: Vec<RefillPlan> = refills.iter().map(plan).collect();
     for row in parcel.rows {
@@ -259,6 +261,11 @@ fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]
         }
         Key::Bucket(_, BucketKey::Replication(ReplicationKey::MirrorCheck { destination, due })) => {
             bucket.free_check_key(destination, due)?
+        }
+        Key::Bucket(_, BucketKey::Replication(ReplicationKey::MirrorKey { .. })) => {
+            let moved = MirrorKeyRecord { row: None, ..MirrorKeyRecord::from_bytes(&row.value)? };
+            bucket.draft.put(space.same_row(&row.key), &moved);
+            return Ok(());
         }
         Key::Bucket(_, BucketKey::Object { key }) => {
             bucket.change.objects += 1;

@@ -112,6 +112,11 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             bucket().mirror_upload(there, "k"),
             of_replication(ReplicationKey::MirrorUpload { destination: there, key: text("k") }),
         ),
+        (
+            bucket().mirror_key(there, "k"),
+            of_replication(ReplicationKey::MirrorKey { destination: there, key: text("k") }),
+        ),
+        (bucket().mirror_lease(), of_replication(ReplicationKey::MirrorLease)),
         (SystemSpace.mirror(RemoteId(9)), Key::System(SystemKey::Mirror(RemoteId(9)))),
         (tree.tree(), of_tree(TreeKey::Tree)),
         (tree.entry(entry, "a", true), of_tree(TreeKey::Entry { parent: entry, name: text("a/") })),

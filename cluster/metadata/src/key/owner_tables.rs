@@ -212,6 +212,12 @@ keys! {
             mirror_uploads(destination: DestinationId),
             all_mirror_uploads();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MirrorKeyRecord`
+        0xCA mirror_key = MirrorKey { destination: DestinationId, key: String }, all_mirror_keys();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MirrorLeaseRecord`
+        0xCB mirror_lease = MirrorLease;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
 
     /// The keys of a bucket that is a tree (docs/internals/file-tree.md).

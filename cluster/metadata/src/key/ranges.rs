@@ -85,7 +85,7 @@ impl BucketSpace {
         same
     }
 
-    /// All records of the bucket's replication, except the checks and uploads of mirrors.
+    /// All records of the bucket's replication, except those that only mirrors have.
     pub fn all_of_replication(self) -> KeyRange {
         KeyRange { from: self.replication(), to: KeyRange::from_prefix(self.marks()).to }
     }

@@ -73,6 +73,9 @@ fn expire_version(
     if is_last && record.kind == VersionKind::DeleteMarker {
         return Ok(Err(Refusal::PreconditionFailed));
     }
+    if matches!(position, VersionPosition::Latest { .. }) && bucket.is_awaited_by_mirror(key, &record)? {
+        return Ok(Err(Refusal::PreconditionFailed));
+    }
     let now_ms = bucket.draft.earliest_ms;
     if bucket.record.object_lock.is_none()
         && query::has_key_expired(bucket.draft.view(), bucket.space, lifecycle, key, now_ms)?

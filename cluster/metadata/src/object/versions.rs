@@ -83,11 +83,12 @@ impl BucketDraft<'_, '_> {
         let is_null = self.record.versioning != Versioning::Enabled || self.record.excludes(key);
         let objects_before = self.change.objects;
         let may_be_at_source = self.has_object_at_source(key)?;
+        let removed = self.mirrored_version(key)?;
         self.demote_latest(key, is_null)?;
         if self.record.versioning == Versioning::Never {
             self.mark_deleted_at_source(key);
             if self.change.objects < objects_before || may_be_at_source {
-                self.enqueue_for_mirrors(key)?;
+                self.enqueue_removal_for_mirrors(key, removed)?;
                 self.queue_delete_event(false, key, None)?;
             } else {
                 self.queue_no_op_event(key)?;
@@ -107,7 +108,7 @@ impl BucketDraft<'_, '_> {
         self.enqueue_new_version(key, &mut marker)?;
         self.count(&marker, 1);
         self.put_other(key, &marker)?;
-        self.enqueue_for_mirrors(key)?;
+        self.enqueue_removal_for_mirrors(key, removed)?;
         self.queue_delete_event(true, key, Some(&marker))?;
         Ok(ObjectDeleted { version: Some(marker.version), is_null, delete_marker: true })
     }
@@ -118,6 +119,7 @@ impl BucketDraft<'_, '_> {
         let bucket = self.space.bucket;
         let latest = query::version(self.draft.view(), owner, bucket, key, VersionSelector::Latest)?;
         let is_latest = latest.is_none_or(|(latest, _)| latest.version < record.version);
+        let removed = self.mirrored_version(key)?;
         if is_latest {
             self.demote_latest(key, false)?;
         }
@@ -129,7 +131,7 @@ impl BucketDraft<'_, '_> {
             self.put_other(key, record)?;
         }
         if is_latest {
-            self.enqueue_for_mirrors(key)?;
+            self.enqueue_removal_for_mirrors(key, removed)?;
         }
         Ok(())
     }
@@ -176,7 +178,7 @@ impl BucketDraft<'_, '_> {
         self.remember_removed(key, &record)?;
         if was_latest {
             self.promote(key, record.version)?;
-            self.enqueue_for_mirrors(key)?;
+            self.enqueue_removal_for_mirrors(key, record.version)?;
         }
         self.queue_delete_event(false, key, Some(&record))?;
         Ok(Ok(ObjectDeleted {
@@ -194,7 +196,7 @@ impl BucketDraft<'_, '_> {
         if was_latest {
             self.promote(key, record.version)?;
             if self.object(key)?.is_some() {
-                self.enqueue_for_mirrors(key)?;
+                self.enqueue_removal_for_mirrors(key, record.version)?;
             }
         }
         Ok(())

@@ -28,10 +28,14 @@ const LEFT_BEHIND_MAX: usize = 100_000;
 
 /// Deletes the replication records of a bucket that is being deleted. Returns false if only a part of the absent
 /// versions was deleted. The bucket then still exists, and a write to it in between keeps it. Refused while there are
-/// too many outbox rows, until the sender has deleted those whose versions are gone.
+/// too many outbox rows, until the sender has deleted those whose versions are gone. Also refused while a
+/// mirror is behind.
 pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
     if bucket.record.has_mirror {
-        for table in [bucket.space.all_mirror_checks(), bucket.space.all_mirror_uploads()] {
+        bucket.check_mirrors_are_done()?;
+        bucket.draft.delete_if_present(bucket.space.mirror_lease())?;
+        let space = bucket.space;
+        for table in [space.all_mirror_checks(), space.all_mirror_uploads(), space.all_mirror_keys()] {
             let mut keys = first_keys(bucket.draft.view(), &table, LEFT_BEHIND_MAX + 1)?;
             let is_complete = keys.len() <= LEFT_BEHIND_MAX;
             keys.truncate(LEFT_BEHIND_MAX);

@@ -1,5 +1,6 @@
 //! Records, commands and queries of mirrors: replication rules whose destination is a remote
-//! (docs/internals/mirror.md). An outbox row of a mirror only says that its key has changed.
+//! (docs/internals/mirror.md). An outbox row of a mirror only says that its key has changed, and stands for all of
+//! its changes.
 //! Cost: `wanted` reads at most `HIDDEN_SEARCHED_MAX` versions; lists are linear in what they return.
 
 use std::ops::ControlFlow;
@@ -35,6 +36,31 @@ pub struct MirrorRecord {
     /// The home of the bucket.
     pub bucket: BucketId,
     pub name: String,
+    /// An admin has allowed the mirror to replace newer objects at the remote, if they were written before this time.
+    pub replaces_before_ms: u64,
+}
+
+/// A key that has an outbox row.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("mirror key record")]
+pub struct MirrorKeyRecord {
+    /// The clock of the row. `None` after a move to another key range, which has given the row a new clock.
+    pub row: Option<u64>,
+    /// The clock of the last change.
+    pub changed: u64,
+    /// The newest version that these changes have deleted or hidden, or `NO_VERSION`.
+    pub removed: VersionId,
+    /// The size of the largest version that the row has named.
+    pub bytes_max: u64,
+}
+
+/// The one sender that may write the keys of a range to their mirrors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("mirror lease record")]
+pub struct MirrorLeaseRecord {
+    /// A random number, or 0 for the sender of another range, from which names have arrived.
+    pub sender: u64,
+    pub renewed_ms: u64,
 }
 
 /// A key that is compared with the remote again, because a late request may have overwritten it there.
@@ -46,6 +72,8 @@ pub struct MirrorCheckRecord {
     pub step: u16,
     /// Whether an upload of the key may have been left at the remote.
     pub has_uploads: bool,
+    /// The newest version that a late request may have.
+    pub newest: VersionId,
 }
 
 /// A multipart upload that is open at the remote.
@@ -69,15 +97,19 @@ pub struct SettleMirror {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum MirrorResult {
-    /// Deletes an outbox row, and schedules the first check of its key if `checks` says so.
+    /// Deletes an outbox row, and schedules the first check of its key if `checks` says so. If the key has changed
+    /// again since `changed` (`MirrorKeyRecord`), the row moves to the end of the outbox instead.
     #[tag(0)]
-    RowSettled { clock: u64, result: Settlement, checks: Checks },
+    RowSettled { clock: u64, changed: u64, result: Settlement, checks: Checks },
     /// Schedules the next check, or adds an outbox row if the remote differs.
     #[tag(1)]
     KeyChecked { due: u64, is_current: bool },
     /// Records the open upload of a key, or that there is none.
     #[tag(2)]
     UploadChanged { key: String, upload: Option<MirrorUploadRecord> },
+    /// Takes or renews the lease of the range. It has no effect until `wait_ms` after another sender's last renewal.
+    #[tag(3)]
+    LeaseWanted { sender: u64, wait_ms: u64 },
 }
 
 /// What has to be checked after a row is settled.
@@ -96,9 +128,10 @@ pub enum Checks {
 pub enum Wanted {
     /// The rules say nothing about the key, or its bytes are not here yet. The remote keeps what it has.
     Anything,
-    /// The key is deleted. `marker` is `NO_VERSION` if there is no delete marker.
+    /// The key is deleted. `marker` is its delete marker, and `hidden` the object behind that. Each may be `NO_VERSION`.
     Absent {
         marker: VersionId,
+        hidden: VersionId,
     },
     Latest(Box<VersionRecord>),
     /// The newest object behind a delete marker that the rules do not send. It replaces only an older object.
@@ -140,6 +173,12 @@ impl ReplicationRecord {
         self.deciding_rule(id, key, None).is_some_and(|rule| rule.delete_markers == Some(true))
     }
 
+    /// Returns whether the deletes of any keys follow.
+    pub fn mirrors_any_delete(&self, id: DestinationId) -> bool {
+        let follows = |rule: &ReplicationRule| rule.enabled && rule.delete_markers == Some(true);
+        self.rules.iter().any(|rule| self.mirror(id) == Some(&rule.destination) && follows(rule))
+    }
+
     fn deciding_rule(&self, id: DestinationId, key: &str, tags: Option<&Pairs>) -> Option<&ReplicationRule> {
         let destination = self.mirror(id)?;
         let matching = self.rules.iter().filter(|rule| rule.destination == *destination && rule.matches(key, tags));
@@ -164,13 +203,15 @@ pub fn wanted(
 ) -> Result<Wanted> {
     let latest = object::query::version(view, space.owner, space.bucket, key, VersionSelector::Latest)?;
     Ok(match latest.map(|(latest, _)| latest) {
-        None if rules.mirrors_delete(id, key) => Wanted::Absent { marker: NO_VERSION },
+        None if rules.mirrors_delete(id, key) => Wanted::Absent { marker: NO_VERSION, hidden: NO_VERSION },
         None => Wanted::Anything,
         Some(marker) if marker.kind == VersionKind::DeleteMarker => {
+            let hidden = hidden_object(view, space, key)?;
             if rules.mirrors_delete(id, key) {
-                return Ok(Wanted::Absent { marker: marker.version });
+                let hidden = hidden.map_or(NO_VERSION, |hidden| hidden.version);
+                return Ok(Wanted::Absent { marker: marker.version, hidden });
             }
-            match hidden_object(view, space, key)? {
+            match hidden {
                 Some(hidden) if is_sent(view, space, rules, id, key, &hidden)? => Wanted::Hidden(Box::new(hidden)),
                 _ => Wanted::Anything,
             }

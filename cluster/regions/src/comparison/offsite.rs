@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::comparison::{Compared, ComparisonPage, NamedVersion, PAGE, RegionComparison};
 use crate::ranges::{VersionCheck, check_versions};
 use crate::sender::offsite::assigned_remote;
-use crate::sender::offsite::object::{Found, Likeness, Mirrored, find};
+use crate::sender::offsite::object::{Found, Likeness, Mirrored, find, stamp_of};
 
 /// In the position of a page, this version means that the key is a token of the remote's listing.
 const IN_LISTING: VersionId = VersionId([0xFF; 16]);
@@ -33,6 +33,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 enum Difference {
     Missing,
     Different,
+    Newer,
 }
 
 impl RegionComparison {
@@ -81,6 +82,7 @@ impl RegionComparison {
             match difference {
                 Some(Difference::Missing) => page.missing.push(named),
                 Some(Difference::Different) => page.different.push(named),
+                Some(Difference::Newer) => page.newer.push(named),
                 None => {}
             }
         }
@@ -149,6 +151,7 @@ async fn difference(store: &dyn RemoteStore, key: &str, version: &VersionRecord)
     let is_different = match wanted.likeness(&head) {
         Likeness::Same => false,
         Likeness::Unknown => wanted.has_room_for_stamp(),
+        Likeness::Different if stamp_of(&head.headers) > Some(version.version) => return Ok(Some(Difference::Newer)),
         Likeness::Different => true,
     };
     Ok((is_different || wanted.has_other_tags(store, key).await?).then_some(Difference::Different))

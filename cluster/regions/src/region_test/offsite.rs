@@ -55,7 +55,12 @@ impl Mirrored {
     }
 
     async fn assign(&self, bucket: Option<BucketId>) -> Outcome {
-        let mirror = bucket.map(|bucket| MirrorRecord { user: UserId::ROOT, bucket, name: "b".to_owned() });
+        let mirror = bucket.map(|bucket| MirrorRecord {
+            user: UserId::ROOT,
+            bucket,
+            name: "b".to_owned(),
+            replaces_before_ms: 0,
+        });
         let assign = SystemChange::AssignMirror { remote: self.remote_id, mirror };
         self.region.cluster.metadata().commit(Change::System(assign)).await.expect("commits")
     }
@@ -505,7 +510,7 @@ async fn an_object_that_a_rewritten_key_may_have_replaced_is_sent_again() {
     let mut results = Vec::new();
     for (clock, row) in metadata.read(Route::Owner(owner()), read).await.expect("reads") {
         let result = if row.key == "a/b" { Settlement::Delivered } else { Settlement::GivenUp { reason: row.key } };
-        results.push(MirrorResult::RowSettled { clock, result, checks: Checks::Nothing });
+        results.push(MirrorResult::RowSettled { clock, changed: clock, result, checks: Checks::Nothing });
     }
     let settle = SettleMirror { bucket: PLAIN, destination: ID, results, refusal: None };
     mirrored.region.change(OwnerChange::SettleMirror(settle)).await;

@@ -32,10 +32,11 @@ use crate::message::{
 };
 use crate::ranges::is_divided;
 use crate::receiver::{ReplicaEncryption, VersionReceiver};
-use crate::sender::RegionSender;
 use crate::sender::opaque::verified_md5;
 use crate::sender::rows::TURN;
 use crate::sender::tasks::run_concurrently;
+use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
+use crate::sender::{Bucket, RegionSender};
 
 /// Larger versions are sent separately, in pieces that are not sent again after an interruption.
 pub const SMALL_BYTES_MAX: u64 = 1 << 20;
@@ -74,6 +75,8 @@ pub enum DeliveryResult {
     Failed(String),
     /// The destination accepts nothing at the moment.
     Refused(String),
+    /// The bytes of the version cannot be read at the moment. Other versions may still arrive.
+    Waiting(String),
     /// The transfer continues in a later turn.
     Unfinished,
 }
@@ -269,6 +272,10 @@ impl Delivery<'_> {
         calls
     }
 
+    fn bucket(&self) -> Bucket {
+        (self.source.user(self.owner), self.source)
+    }
+
     pub(crate) fn target(&self) -> Target {
         Target { owner: self.owner_name.to_owned(), bucket: self.destination.bucket.clone() }
     }
@@ -290,14 +297,26 @@ impl Delivery<'_> {
         let mut clocks = Vec::new();
         let mut versions = Vec::new();
         for (clock, source) in batch {
-            match self.read_whole(source).await {
+            let tiers = match &source {
+                Source::Version(version) => tiers_of(&version.content, &version.parts),
+                Source::Tags { .. } => Vec::new(),
+            };
+            let Some(read) = self.sender.unless_tier_is_down(self.bucket(), &tiers, self.read_whole(source)).await
+            else {
+                outcomes.push((clock, DeliveryResult::Waiting(TIER_IS_DOWN.to_owned())));
+                continue;
+            };
+            match read {
                 Ok(version) => {
                     clocks.push(clock);
                     versions.push(version);
                 }
                 Err(error) if is_lost(&error) => outcomes.push((clock, DeliveryResult::Failed(error.to_string()))),
-                Err(error) => outcomes.push((clock, DeliveryResult::Refused(error.to_string()))),
+                Err(error) => outcomes.push((clock, DeliveryResult::Waiting(error.to_string()))),
             }
+        }
+        if versions.is_empty() {
+            return outcomes;
         }
         let put = PutVersions { target: self.target(), versions };
         match self.call::<VersionsPut>(RegionMethod::PutVersions, put.to_bytes()).await {
@@ -441,7 +460,12 @@ impl<'a> LargeTransfer<'a> {
     pub async fn send(&self) -> DeliveryResult {
         let parts = self.source.parts.iter().map(|part| &part.content);
         let _pin = self.delivery.sender.data.pin(parts.chain([&self.source.content]));
-        match (self.try_to_send().await, self.read_error.get()) {
+        let tiers = tiers_of(&self.source.content, &self.source.parts);
+        let sending = self.try_to_send().boxed();
+        let Some(sent) = self.delivery.sender.unless_tier_is_down(self.delivery.bucket(), &tiers, sending).await else {
+            return DeliveryResult::Waiting(TIER_IS_DOWN.to_owned());
+        };
+        match (sent, self.read_error.get()) {
             (Ok(()), _) => DeliveryResult::Delivered,
             // The other side only noticed that a piece was interrupted.
             (Err(_), Some(lost)) => DeliveryResult::Failed(lost.clone()),

@@ -1,13 +1,15 @@
 //! Keeps the off-site copy of one key range on a remote current (docs/internals/mirror.md). This file decides which keys
 //! are worked on and when results are committed. `job` sends one key, and `lane` decides when failed work is repeated.
-//! Invariant: a key has one job at a time, and a job writes only while its row was seen within the last `LEASE`.
+//! Invariant: a key has one job at a time, and a job writes only while this sender has the lease of the range.
 
+mod fence;
 mod job;
 mod lane;
 pub(crate) mod object;
 mod upload;
 
 use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -21,20 +23,26 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::outcome::Outcome;
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::remote;
-use onggi_metadata::replication::mirror::{self, MirrorResult, SettleMirror};
+use onggi_metadata::replication::mirror::{self, MirrorLeaseRecord, MirrorResult, SettleMirror};
 use onggi_metadata::replication::{self, DestinationId, OutboxCounts, RefillOutbox};
 use onggi_metadata::view::{MetadataView, record};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::sender::offsite::fence::{Fence, hold_time};
 use crate::sender::offsite::job::{Job, JobResult};
 use crate::sender::offsite::lane::{Lane, LaneKind, Work};
 use crate::sender::{BucketDestination, INTERVAL, RegionSender};
 
-/// How long jobs may write after the rows were last read. It only ends when this process has stood still.
-const LEASE: Duration = Duration::from_secs(30);
+/// How long jobs may write after the lease was last renewed, and how often it is renewed.
+const LEASE: Duration = Duration::from_secs(10);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Signatures count in whole seconds, and an ordinary one is valid for 15 minutes.
+const EXPIRY_MIN: Duration = Duration::from_secs(2);
+const EXPIRY_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Interval for committing results and reading new rows.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,23 +67,35 @@ const STREAMS_MAX: usize = 16;
 const REFILLED_AT_ONCE: u32 = 500;
 
 /// What the key ranges on this node share of each remote. Cheap to clone.
-#[derive(Clone, Default)]
-pub struct RemoteStates(Arc<Mutex<BTreeMap<RemoteId, Arc<RemoteState>>>>);
+#[derive(Clone)]
+pub struct RemoteStates {
+    /// The number of this sender in leases. It is never 0.
+    sender: u64,
+    expiry: Duration,
+    states: Arc<Mutex<BTreeMap<RemoteId, Arc<RemoteState>>>>,
+}
 
 struct RemoteState {
     buffer_bytes: Semaphore,
     streams: Semaphore,
     refuses_conditions: AtomicBool,
+    fence: Fence,
 }
 
 impl RemoteStates {
+    pub fn new(expiry: Duration) -> Self {
+        let sender = RandomState::new().hash_one(0) | 1;
+        Self { sender, expiry: expiry.clamp(EXPIRY_MIN, EXPIRY_MAX), states: Arc::default() }
+    }
+
     fn get(&self, remote: RemoteId) -> Arc<RemoteState> {
-        let mut states = self.0.lock();
-        states.retain(|id, state| *id == remote || Arc::strong_count(state) > 1);
+        let mut states = self.states.lock();
+        states.retain(|id, state| *id == remote || Arc::strong_count(state) > 1 || state.fence.holds_any_key());
         let new = || RemoteState {
             buffer_bytes: Semaphore::new(BUFFER_BYTES),
             streams: Semaphore::new(STREAMS_MAX),
             refuses_conditions: AtomicBool::new(false),
+            fence: Fence::new(self.expiry),
         };
         states.entry(remote).or_insert_with(|| Arc::new(new())).clone()
     }
@@ -93,8 +113,7 @@ struct Target {
     offsite: Offsite,
     remote: RemoteId,
     state: Arc<RemoteState>,
-    /// When the last read began that confirmed the rows of all jobs.
-    confirmed_at: Mutex<Instant>,
+    lease_ends_at: Mutex<Instant>,
 }
 
 /// Returns the remote with this name, or why the bucket may not write to it.
@@ -139,7 +158,7 @@ impl Offsite {
             }
         };
         let state = self.sender.remote_states.get(remote);
-        let target = Target { offsite: self.clone(), remote, state, confirmed_at: Mutex::new(Instant::now()) };
+        let target = Target { offsite: self.clone(), remote, state, lease_ends_at: Mutex::new(Instant::now()) };
         let run = Run {
             target: Arc::new(target),
             name,
@@ -148,6 +167,7 @@ impl Offsite {
             jobs: JoinSet::new(),
             busy: BTreeMap::new(),
             large_jobs: 0,
+            first_lane: 0,
             window: WINDOW_FIRST,
             results: Vec::new(),
             finished: Vec::new(),
@@ -219,6 +239,7 @@ impl Offsite {
         let space = self.space();
         let id = self.id();
         let now_ms = self.sender.metadata.now_ms();
+        let sender = self.sender.remote_states.sender;
         let read = move |view: &dyn MetadataView| {
             let rules = replication::query::replication(view, space.owner, space.bucket)?;
             let first_check = mirror::checks(view, space, id, None, 1)?.pop();
@@ -229,6 +250,7 @@ impl Offsite {
                 }
             }
             Ok(Progress {
+                has_lease: is_leased_to(view, space, sender)?,
                 has_rule: rules.is_some_and(|rules| rules.mirror(id).is_some()),
                 counts: record(view, &space.outbox_counts(id))?.unwrap_or_default(),
                 is_refilling: replication::query::resync(view, space, id)?.is_some(),
@@ -267,13 +289,26 @@ impl Offsite {
 
 impl Target {
     fn has_lease(&self) -> bool {
-        self.confirmed_at.lock().elapsed() < LEASE
+        Instant::now() < *self.lease_ends_at.lock()
     }
+
+    async fn lease_ended(&self) {
+        while self.has_lease() {
+            let ends_at = *self.lease_ends_at.lock();
+            sleep_until(ends_at).await;
+        }
+    }
+}
+
+fn is_leased_to(view: &dyn MetadataView, space: BucketSpace, sender: u64) -> Result<bool> {
+    let lease: Option<MirrorLeaseRecord> = record(view, &space.mirror_lease())?;
+    Ok(lease.is_some_and(|lease| lease.sender == sender))
 }
 
 /// The state of the mirror's queue, as it was last read.
 #[derive(Default)]
 struct Progress {
+    has_lease: bool,
     has_rule: bool,
     counts: OutboxCounts,
     is_refilling: bool,
@@ -295,8 +330,9 @@ struct Run {
     target: Arc<Target>,
     name: String,
     home: (UserId, BucketId),
-    /// In the order of their priority.
     lanes: [Lane; 3],
+    /// The lanes take turns at being served first, so that rows that can only wait do not take every place.
+    first_lane: usize,
     jobs: JoinSet<(String, JobResult)>,
     busy: BTreeMap<String, BusyKey>,
     large_jobs: usize,
@@ -350,16 +386,26 @@ impl Run {
         let metadata = offsite.sender.metadata.clone();
         let name = self.name.clone();
         let assigned = self.while_working(assigned_remote(&metadata, &name, self.home)).await??;
+        let is_renewal_due = *self.target.lease_ends_at.lock() + RENEWAL_INTERVAL <= begun_at + LEASE;
+        if is_renewal_due {
+            let RemoteStates { sender, expiry, .. } = offsite.sender.remote_states;
+            let wanted = MirrorResult::LeaseWanted { sender, wait_ms: (LEASE + hold_time(expiry)).as_millis() as u64 };
+            self.while_working(offsite.clone().settle(vec![wanted], None)).await??;
+        }
         let with_rows = self.busy.iter().filter(|(_, busy)| self.lanes[busy.lane].kind != LaneKind::Checks);
         let rows = with_rows.map(|(key, busy)| (key.clone(), busy.first_number)).collect();
         self.progress = self.while_working(offsite.read_progress(rows)).await??;
-        if assigned != Ok(self.target.remote) || !self.progress.has_rule || !self.target.has_lease() {
+        if assigned != Ok(self.target.remote) || !self.progress.has_rule {
             return Ok(false);
         }
         for busy in self.progress.settled_elsewhere.iter().filter_map(|key| self.busy.get(key)) {
             busy.task.abort();
         }
-        *self.target.confirmed_at.lock() = begun_at;
+        if !self.progress.has_lease {
+            *self.target.lease_ends_at.lock() = begun_at;
+        } else if is_renewal_due {
+            *self.target.lease_ends_at.lock() = begun_at + LEASE;
+        }
         let Progress { counts, is_refilling, has_due_check, .. } = &self.progress;
         Ok(counts.rows > 0 || *is_refilling || *has_due_check || !self.busy.is_empty())
     }
@@ -412,9 +458,15 @@ impl Run {
     }
 
     fn start_jobs(&mut self) {
+        if !self.target.has_lease() {
+            return;
+        }
         // Large objects have places of their own, so that small ones do not wait for them.
         let large_max = self.window.min(STREAMS_MAX);
-        for (index, lane) in self.lanes.iter_mut().enumerate() {
+        let lanes = self.lanes.len();
+        self.first_lane = (self.first_lane + 1) % lanes;
+        for index in (0..lanes).map(|turn| (self.first_lane + turn) % lanes) {
+            let lane = &mut self.lanes[index];
             loop {
                 let takes_small = self.jobs.len() - self.large_jobs < self.window;
                 let takes_large = self.large_jobs < large_max;
@@ -455,6 +507,7 @@ impl Run {
                 }
             }
             JobResult::Later => {}
+            JobResult::Waiting(reason) => self.refusal = Some(reason.to_owned()),
             JobResult::Failed { reason, is_overloaded } => {
                 if is_overloaded {
                     self.window = (self.window / 2).max(WINDOW_MIN);

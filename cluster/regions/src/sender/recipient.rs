@@ -25,6 +25,7 @@ use crate::sender::bucket_list::MirroredBucket;
 use crate::sender::bucket_state::{Backlog, BucketState};
 use crate::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
 use crate::sender::marker::{DeliveredRow, Marker};
+use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
 use crate::sender::{Bucket, BucketDestination, RegionSender};
 
 /// Rows that are read together, and settled by one command.
@@ -51,6 +52,16 @@ pub struct Page {
     pub small: Vec<Row>,
     /// Clocks of versions that are sent separately.
     pub large: Vec<u64>,
+}
+
+/// What an attempt to deliver rows has achieved.
+#[derive(Default)]
+struct Attempt {
+    settled: Vec<Settled>,
+    /// Why the destination accepts nothing, if that is the case.
+    refusal: Option<String>,
+    /// Why some versions could not be read.
+    unreadable: Option<String>,
 }
 
 /// Versions wait, because the destination is not known to deny what the policy denies.
@@ -165,19 +176,27 @@ impl Recipient<'_> {
         Ok(backoff.is_due(self.destination_key))
     }
 
-    /// Reads the rows after clock `after`.
+    /// Reads the rows after clock `after`. It leaves out those whose bytes are in a tier that is down.
     pub async fn page(&self, after: Option<u64>) -> Result<Page> {
         let owner = self.owner();
         let bucket = self.destination_key.0.1;
         let destination = self.destination_key.1;
         // A copy within the cluster refers to the same bytes.
         let are_bytes_sent = !self.backlog.region().is_empty();
+        let down = self.sender.tasks.awaited_tiers(self.destination_key.0);
         let read = move |view: &dyn MetadataView| {
             let mut page = Page::default();
             for (clock, row) in
                 replication::query::outbox(view, BucketSpace::new(owner, bucket), destination, after, PAGE)?
             {
                 page.last = Some(clock);
+                if are_bytes_sent
+                    && !down.is_empty()
+                    && let Some(Source::Version(version)) = Source::read(view, owner, bucket, &row)?
+                    && tiers_of(&version.content, &version.parts).iter().any(|tier| down.contains(tier))
+                {
+                    continue;
+                }
                 if are_bytes_sent && row.tags.is_none() && row.bytes > SMALL_BYTES_MAX {
                     page.large.push(clock)
                 } else {
@@ -204,9 +223,12 @@ impl Recipient<'_> {
 
     /// Sends rows and settles them. Returns `false` if the destination accepts nothing at the moment.
     pub async fn send_and_settle(&self, rows: Vec<Row>) -> Result<bool> {
-        let (settled, refusal) = match &self.backlog.destination {
+        let Attempt { settled, refusal, unreadable } = match &self.backlog.destination {
             Some(destination) => self.deliver(&self.delivery(destination), rows).await,
-            None => (rows.iter().map(|(clock, _)| self.settled(*clock, Settlement::Dropped)).collect(), None),
+            None => {
+                let settled = rows.iter().map(|(clock, _)| self.settled(*clock, Settlement::Dropped)).collect();
+                Attempt { settled, ..Attempt::default() }
+            }
         };
         if !settled.is_empty() {
             self.sender.backoff.reset(self.destination_key);
@@ -216,7 +238,12 @@ impl Recipient<'_> {
         if !is_accepted {
             self.sender.backoff.pause(self.destination_key);
         }
-        self.settle(settled, refusal.map(|refusal| self.with_settings_refusal(refusal)).unwrap_or_default()).await?;
+        let reason = match refusal {
+            Some(refusal) => self.with_settings_refusal(refusal),
+            None if !self.sender.tasks.awaited_tiers(self.destination_key.0).is_empty() => TIER_IS_DOWN.to_owned(),
+            None => unreadable.unwrap_or_default(),
+        };
+        self.settle(settled, reason).await?;
         Ok(is_accepted)
     }
 
@@ -231,8 +258,7 @@ impl Recipient<'_> {
         }
     }
 
-    /// Returns what to settle, and why the destination accepts nothing, if that is the case.
-    async fn deliver(&self, delivery: &Delivery<'_>, rows: Vec<Row>) -> (Vec<Settled>, Option<String>) {
+    async fn deliver(&self, delivery: &Delivery<'_>, rows: Vec<Row>) -> Attempt {
         let mut done = Vec::new();
         let mut sources = Vec::new();
         for (clock, source) in rows {
@@ -248,11 +274,13 @@ impl Recipient<'_> {
         let mut delivered = Vec::new();
         let mut failures = Vec::new();
         let mut refusal = None;
+        let mut unreadable = None;
         for (clock, result) in delivery.deliver(sources).await {
             match result {
                 DeliveryResult::Delivered => delivered.extend(sent.remove(&clock)),
                 DeliveryResult::Failed(reason) => failures.push((clock, reason)),
                 DeliveryResult::Refused(error) => refusal = Some(error),
+                DeliveryResult::Waiting(reason) => unreadable = Some(reason),
                 DeliveryResult::Unfinished => {}
             }
         }
@@ -267,7 +295,7 @@ impl Recipient<'_> {
             },
             _ => done.extend(delivered.into_iter().map(|row| row.settled)),
         }
-        (done, refusal)
+        Attempt { settled: done, refusal, unreadable }
     }
 
     /// Counts the failed attempts, and returns the rows to give up. A row that has moved to another key range does not

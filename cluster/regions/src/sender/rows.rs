@@ -75,7 +75,7 @@ impl Rows {
         if !recipient.backlog.has_work() || !recipient.is_due().await? {
             return Ok(false);
         }
-        let started_at = Instant::now();
+        let mut started_at = Instant::now();
         let mut pages = FuturesUnordered::new();
         let mut after = None;
         let mut idle_since = None::<Instant>;
@@ -92,9 +92,14 @@ impl Rows {
                 return Ok(!is_refused && !is_drained);
             }
             if !is_over && pages.len() < PAGES_AT_ONCE {
+                let read_at = Instant::now();
                 let page = run_while_sending(recipient.page(after), &mut pages, &mut is_refused).await?;
                 if let Some(last) = page.last {
                     after = Some(last);
+                    if page.small.is_empty() && page.large.is_empty() {
+                        // The turn must get past the rows that wait for a tier, however many they are.
+                        started_at += read_at.elapsed();
+                    }
                     if self.start_large_transfers(page.large) || !page.small.is_empty() {
                         idle_since = None;
                     }

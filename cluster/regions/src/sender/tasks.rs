@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use onggi_metadata::tier::TierId;
 use onggi_tasks::jobs::count_panic;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,8 @@ pub enum SenderTask {
     Offsite(BucketDestination),
     /// Send a large version, identified by the clock of its row.
     Large(BucketDestination, u64),
+    /// Wait until a tier answers again.
+    Tier(Bucket, TierId),
 }
 
 /// The set of running tasks. Cheap to clone.
@@ -47,6 +50,7 @@ impl SenderTask {
     pub fn bucket(&self) -> Bucket {
         match *self {
             Self::Check(bucket)
+            | Self::Tier(bucket, _)
             | Self::Rows((bucket, _))
             | Self::Marks((bucket, _))
             | Self::Offsite((bucket, _))
@@ -79,6 +83,13 @@ impl SenderTasks {
         self.with(|running| {
             running.range(SenderTask::Large(destination_key, 0)..=SenderTask::Large(destination_key, u64::MAX)).count()
         })
+    }
+
+    /// Returns the tiers that are down, as far as the versions of this bucket have shown.
+    pub fn awaited_tiers(&self, bucket: Bucket) -> Vec<TierId> {
+        let all = SenderTask::Tier(bucket, TierId(0))..=SenderTask::Tier(bucket, TierId(u32::MAX));
+        let tier_of = |task: &SenderTask| if let SenderTask::Tier(_, tier) = task { Some(*tier) } else { None };
+        self.with(|running| running.range(all).filter_map(|(task, _)| tier_of(task)).collect())
     }
 
     /// Cancels the tasks that match the predicate, at whatever point they are.

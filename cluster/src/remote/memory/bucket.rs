@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 
-use crate::metadata::object::Pairs;
+use crate::metadata::object::{ObjectHeaders, Pairs};
 use crate::remote::{
     ListOptions, ListedObject, ObjectPage, PutOptions, ReadOptions, RemoteError, RemoteErrorKind, RemoteHead,
     RemotePart, RemoteResult, RemoteUpload, RemoteWritten,
@@ -19,13 +19,6 @@ pub struct MemoryObject {
     pub tags: Pairs,
     /// The size of each part.
     pub part_bytes: Vec<u64>,
-}
-
-impl MemoryObject {
-    pub(super) fn set_tags(&mut self, tags: Pairs) {
-        self.head.tag_count = Some(tags.len() as u32);
-        self.tags = tags;
-    }
 }
 
 struct Version {
@@ -46,7 +39,9 @@ struct Upload {
 #[derive(Default)]
 pub(super) struct Bucket {
     pub(super) is_versioned: bool,
+    pub(super) ignores_conditions: bool,
     pub(super) time_ms: u64,
+    pub(super) history: BTreeMap<String, Vec<Option<(ObjectHeaders, Pairs)>>>,
     last_id: u64,
     /// The versions of each key, oldest first.
     keys: BTreeMap<String, Vec<Version>>,
@@ -100,10 +95,11 @@ impl Bucket {
 
     pub(super) fn put(&mut self, key: &str, options: &PutOptions, body: Bytes) -> RemoteResult<RemoteWritten> {
         let existing = self.find(key, None).ok().map(|object| object.head.etag.clone());
-        if options.if_match.is_some() && existing.is_none() {
+        if !self.ignores_conditions && options.if_match.is_some() && existing.is_none() {
             return Err(refused(RemoteErrorKind::NotFound));
         }
-        if (options.if_absent && existing.is_some()) || (options.if_match.is_some() && options.if_match != existing) {
+        let has_other_etag = options.if_match.is_some() && options.if_match != existing;
+        if !self.ignores_conditions && (has_other_etag || (options.if_absent && existing.is_some())) {
             return Err(refused(RemoteErrorKind::PreconditionFailed));
         }
         let etag = hex::encode(Md5::digest(&body));
@@ -131,6 +127,7 @@ impl Bucket {
         let versions = self.keys.entry(key.to_owned()).or_default();
         versions.retain(|old| old.id != version);
         versions.push(Version { id: version.clone(), object: Some(object) });
+        self.note_change(key);
         RemoteWritten { etag, version }
     }
 
@@ -142,6 +139,22 @@ impl Bucket {
         } else {
             versions.retain(|version| version.id.as_deref() != id);
         }
+        self.note_change(key);
+    }
+
+    pub(super) fn set_tags(&mut self, key: &str, id: Option<&str>, tags: &Pairs) -> RemoteResult<()> {
+        let object = self.find(key, id)?;
+        object.head.tag_count = Some(tags.len() as u32);
+        if object.tags != *tags {
+            object.tags.clone_from(tags);
+            self.note_change(key);
+        }
+        Ok(())
+    }
+
+    fn note_change(&mut self, key: &str) {
+        let state = self.find(key, None).ok().map(|object| (object.head.headers.clone(), object.tags.clone()));
+        self.history.entry(key.to_owned()).or_default().push(state);
     }
 
     pub(super) fn damage(&mut self, key: &str) {

@@ -189,6 +189,7 @@ pub async fn compare_outbox(
         missing: versions(page.missing),
         extra: versions(page.extra),
         different: versions(page.different),
+        newer: versions(page.newer),
         next: page.next.map(|(key, version)| ObjectVersion { key, version_id: version.to_string() }),
     }))
 }
@@ -197,6 +198,16 @@ fn parse_position(after: ObjectVersion) -> Result<NamedVersion> {
     let version = VersionId::parse(&after.version_id);
     let version = version.ok_or_else(|| AdminError::invalid("a version ID must have 32 hex digits".into()))?;
     Ok((after.key, version))
+}
+
+/// Returns the bucket and the region of a `SendAgain`, after recording its permission to replace newer objects.
+async fn prepare_to_send_again(api: &AdminApi, bucket: &str, body: &Bytes) -> Result<(BucketName, Option<String>)> {
+    let SendAgain { region, replace_newer } = wire::parse(body)?;
+    let bucket = BucketName::parse(bucket)?;
+    if replace_newer {
+        api.services.replication.allow_replacing_newer(&bucket, region.as_deref()).await?;
+    }
+    Ok((bucket, region))
 }
 
 /// Send every version of a bucket again
@@ -211,8 +222,7 @@ pub async fn resync(
     Path(bucket): Path<String>,
     body: Bytes,
 ) -> Result<Json<SentAgain>> {
-    let SendAgain { region } = wire::parse(&body)?;
-    let bucket = BucketName::parse(&bucket)?;
+    let (bucket, region) = prepare_to_send_again(&api, &bucket, &body).await?;
     let destinations = api.services.outboxes.resync(&admin.credential_check, &bucket, region.as_deref()).await?;
     Ok(Json(SentAgain { destinations }))
 }
@@ -229,8 +239,7 @@ pub async fn replay(
     Path(bucket): Path<String>,
     body: Bytes,
 ) -> Result<Json<SentAgain>> {
-    let SendAgain { region } = wire::parse(&body)?;
-    let bucket = BucketName::parse(&bucket)?;
+    let (bucket, region) = prepare_to_send_again(&api, &bucket, &body).await?;
     let destinations = api.services.outboxes.replay(&admin.credential_check, &bucket, region.as_deref()).await?;
     Ok(Json(SentAgain { destinations }))
 }

@@ -176,7 +176,7 @@ pub struct Outbox {
     #[serde(default)]
     #[schema(required)]
     pub remote: Option<String>,
-    /// The number of versions that wait to be sent.
+    /// The number of versions that wait to be sent. A mirror gets only the latest version of a key, or its delete.
     pub versions_behind: u64,
     /// The largest value of `versions_behind` since the destination was last up to date.
     #[serde(default)]
@@ -288,9 +288,12 @@ pub struct SendAgain {
     /// destinations.
     #[serde(default)]
     pub region: Option<String>,
+    /// Whether mirrors also replace or delete the objects that are newer than those of the bucket.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace_newer: bool,
 }
 
-audited!(SendAgain { shown: [region] });
+audited!(SendAgain { shown: [region, replace_newer] });
 
 /// The result of a request to send versions again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -338,6 +341,10 @@ pub struct ComparedOutbox {
     pub extra: Vec<ObjectVersion>,
     /// The versions whose size or ETag differs at the destination, or whose tags are older there.
     pub different: Vec<ObjectVersion>,
+    /// The versions in whose place a mirror has a newer object, as after the restore of a backup.
+    #[serde(default)]
+    #[schema(required)]
+    pub newer: Vec<ObjectVersion>,
     /// The value to send as `after` for the next page, or null if this page is the last.
     #[schema(required)]
     pub next: Option<ObjectVersion>,

@@ -307,7 +307,8 @@ impl LocalNode {
         let registration = Registration::new(membership, established, description, renewal);
         let link = Arc::new(region_client);
         let loopback_link = Arc::new(LoopbackRegionLink { others: link.clone(), home: receiver });
-        let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, loopback_link);
+        let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, loopback_link)
+            .with_write_expiry(parts.config.remotes.write_expiry);
         let webhooks = Arc::new(webhooks);
         let notification_sender = NotificationSender::new(cluster.metadata(), webhooks.clone());
         let mirror = MirrorSender::new(cluster.metadata(), secrets, link.clone());

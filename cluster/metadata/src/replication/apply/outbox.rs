@@ -98,6 +98,9 @@ impl BucketDraft<'_, '_> {
             return Ok(None);
         };
         self.draft.delete(row_key);
+        if self.record.has_mirror {
+            self.forget_mirror_key(destination, &row.key, clock)?;
+        }
         self.update_outbox_counts(destination, |counts| {
             counts.rows = counts.rows.saturating_sub(1);
             counts.bytes = counts.bytes.saturating_sub(row.bytes);
@@ -130,7 +133,7 @@ impl BucketDraft<'_, '_> {
 
 impl ReplicationState {
     /// Counts rows that were added for the version. A replica stays a replica, whatever is sent of it.
-    fn add_rows(&mut self, more: usize) {
+    pub(super) fn add_rows(&mut self, more: usize) {
         let more = u32::try_from(more).unwrap_or(u32::MAX);
         match self {
             Self::Sent { rows, .. } => *rows = rows.saturating_add(more),

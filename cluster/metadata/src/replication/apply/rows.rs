@@ -148,7 +148,7 @@ pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationI
             if let Some(version) = version {
                 bucket.replace_in_place(&dead_letter.row.key, &version)?;
             }
-            bucket.enqueue_again(destination, &dead_letter.row.key)?;
+            bucket.enqueue_again(destination, &dead_letter.row.key, mirror::NO_VERSION)?;
         } else if let Some(mut version) = version {
             let row = NewOutboxRow { clock: bucket.draft.next_clock(), tags: dead_letter.row.tags };
             bucket.enqueue(&dead_letter.row.key, &mut version, &[destination], row)?;
@@ -289,10 +289,11 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
     let plan = RefillPlan::new(bucket, destination, resync.with_replicas, resync.repair);
     for mut listed in page.versions {
         resync.versions += 1;
-        if !listed.is_latest && bucket.is_mirror(destination) {
-            continue;
-        }
-        if plan.enqueue(bucket, &listed.key, &mut listed.record)? {
+        if bucket.is_mirror(destination) {
+            if listed.is_latest {
+                bucket.enqueue_for_mirror(destination, &listed.key, mirror::NO_VERSION)?;
+            }
+        } else if plan.enqueue(bucket, &listed.key, &mut listed.record)? {
             bucket.replace_in_place(&listed.key, &listed.record)?;
         }
     }

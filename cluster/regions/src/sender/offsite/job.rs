@@ -3,23 +3,29 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use onggi_cluster::client::Route;
-use onggi_cluster::remote::{RemoteError, RemoteErrorKind, RemoteHead, RemoteStore};
+use onggi_cluster::remote::{KeyChange, RemoteError, RemoteErrorKind, RemoteHead, RemoteStore};
 use onggi_cluster::{Error, Result};
 use onggi_metadata::id::VersionId;
-use onggi_metadata::replication::mirror::{self, Checks, MirrorCheckRecord, MirrorResult, MirrorUploadRecord, Wanted};
+use onggi_metadata::replication::mirror::{
+    self, Checks, MirrorCheckRecord, MirrorKeyRecord, MirrorResult, MirrorUploadRecord, NO_VERSION, Wanted,
+};
 use onggi_metadata::replication::{self, OutboxRecord, Settlement, source};
 use onggi_metadata::upload::PartRecord;
 use onggi_metadata::view::{MetadataView, record};
 use onggi_metadata::{bucket, bucket_range};
 
 use crate::sender::delivery::is_lost;
-use crate::sender::offsite::Target;
 use crate::sender::offsite::object::{Found, Likeness, Mirrored, find, is_listed, may_be_rewritten, stamp_of};
 use crate::sender::offsite::upload::{self, SINGLE_BYTES_MAX, Transfer};
+use crate::sender::offsite::{Target, is_leased_to};
+use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
 
 const OTHER_KEY: &str = "the remote would store this key under another name";
 const CUSTOMER_KEY: &str = "the object is encrypted with a key that only its client has (SSE-C)";
+const NEWER: &str = "the remote has a newer object than this bucket, as after a restore: copy it into the bucket, or run \
+                     `onggi admin remote resync --replace-newer`";
 const LEFT_OUT: &str = "the bytes of the object were left out of its import";
 
 pub struct Job {
@@ -33,6 +39,8 @@ pub enum JobResult {
     Done(Vec<MirrorResult>),
     /// The rows stay, and nothing is wrong with the remote.
     Later,
+    /// Like `Later`, with a reason for the status.
+    Waiting(&'static str),
     Failed {
         reason: String,
         is_overloaded: bool,
@@ -42,6 +50,8 @@ pub enum JobResult {
 pub enum Failure {
     /// The state has changed, and is read again by a later job.
     Later,
+    /// The bytes of the object cannot be read at the moment.
+    Waiting(&'static str),
     /// The cause is this object. It is given up after some attempts.
     Object(String),
     /// The object can never be sent.
@@ -74,6 +84,7 @@ impl From<Failure> for JobResult {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Later | Failure::Object(_) | Failure::Hopeless(_) => Self::Later,
+            Failure::Waiting(reason) => Self::Waiting(reason),
             Failure::Other { reason, is_overloaded } => Self::Failed { reason, is_overloaded },
         }
     }
@@ -84,6 +95,7 @@ struct KeyState {
     /// The job's rows or checks that still exist.
     rows: Vec<(u64, OutboxRecord)>,
     checks: Vec<(u64, MirrorCheckRecord)>,
+    changes: Option<MirrorKeyRecord>,
     wanted: Wanted,
     parts: Vec<PartRecord>,
     upload: Option<MirrorUploadRecord>,
@@ -111,7 +123,7 @@ impl KeyState {
     fn version(&self) -> Option<VersionId> {
         match &self.wanted {
             Wanted::Latest(version) | Wanted::Hidden(version) => Some(version.version),
-            Wanted::Absent { marker } => Some(*marker),
+            Wanted::Absent { marker, .. } => Some(*marker),
             Wanted::Anything => None,
         }
     }
@@ -121,8 +133,21 @@ impl KeyState {
         matches!(&self.wanted, Wanted::Hidden(hidden) if stamp_of(&head.headers) > Some(hidden.version))
     }
 
+    /// Returns the stamp of the remote's object, if it is newer than every version that the key is known to have had.
+    fn unknown_stamp(&self, head: &RemoteHead) -> Option<VersionId> {
+        let own = match &self.wanted {
+            Wanted::Latest(version) | Wanted::Hidden(version) => version.version,
+            Wanted::Absent { hidden, .. } => *hidden,
+            Wanted::Anything => NO_VERSION,
+        };
+        let removed = self.changes.iter().map(|changes| changes.removed);
+        let newest = removed.chain(self.checks.iter().map(|(_, check)| check.newest)).fold(own, VersionId::max);
+        stamp_of(&head.headers).filter(|stamp| *stamp > newest)
+    }
+
     fn may_have_uploads(&self) -> bool {
         self.upload.is_some()
+            || self.changes.as_ref().is_some_and(|changes| changes.bytes_max > SINGLE_BYTES_MAX)
             || self.rows.iter().any(|(_, row)| row.bytes > SINGLE_BYTES_MAX)
             || self.object().is_some_and(|wanted| wanted.object.bytes > SINGLE_BYTES_MAX)
     }
@@ -139,6 +164,10 @@ impl Job {
 
     async fn try_to_send(&self) -> Result<Vec<MirrorResult>, Failure> {
         let offsite = &self.target.offsite;
+        // Until the last write of the key has expired, the remote's answers prove nothing.
+        if self.target.state.fence.holds(&self.key) {
+            return Err(Failure::Later);
+        }
         let state = self.read_state(false).await?.filter(|state| !state.rows.is_empty()).ok_or(Failure::Later)?;
         let store = offsite.sender.metadata.remotes().open(self.target.remote).await?;
         let backoff = &offsite.sender.backoff;
@@ -169,11 +198,16 @@ impl Job {
         if state.wanted == Wanted::Anything {
             return Ok(Sent::Nothing);
         }
+        // A late request could still complete the upload of another version.
+        if let Some(outdated) = state.upload.as_ref().filter(|upload| Some(upload.version) != state.version()) {
+            self.require_lease()?;
+            upload::abort(store, key, &outdated.id).await?;
+        }
         let Some(wanted) = state.object() else {
             // A versioned remote would add a delete marker for each call.
-            if matches!(self.find_deleted(store).await?, Found::Object(_)) {
-                self.require_lease()?;
-                store.delete(key, None).await?;
+            if let Found::Object(head) = self.find_deleted(store).await? {
+                self.require_not_newer(state, &head).await?;
+                self.change(store, || KeyChange::Delete).await?;
             }
             return Ok(Sent::Current);
         };
@@ -182,7 +216,13 @@ impl Job {
         }
         // From here on, an overwrite does not free the bytes.
         let contents = || state.parts.iter().map(|part| &part.content).chain([&wanted.object.content]);
-        let _pin = self.target.offsite.sender.data.pin(contents());
+        let sender = &self.target.offsite.sender;
+        let _pin = sender.data.pin(contents());
+        let bucket = self.target.offsite.destination_key.0;
+        let tiers = tiers_of(&wanted.object.content, &state.parts);
+        if sender.is_any_tier_down(bucket, &tiers) {
+            return Err(Failure::Waiting(TIER_IS_DOWN));
+        }
         let existing = match find(store, key).await? {
             Found::Nothing => None,
             Found::Object(head) if state.is_outdated_by(&head) => return Ok(Sent::Nothing),
@@ -191,12 +231,16 @@ impl Job {
         };
         let has_changed_tags = wanted.version.replication.tags_clock != 0;
         if existing.as_ref().is_none_or(|head| wanted.likeness(head) != Likeness::Same) {
+            if let Some(head) = &existing {
+                self.require_not_newer(state, head).await?;
+            }
             // Reading would not always fail, because such an object has no bytes if its size is not known.
             if contents().any(|content| content.left_out().is_some()) {
                 return Err(Failure::Hopeless(LEFT_OUT));
             }
             let transfer = Transfer::new(self, store, wanted, &state.parts).await?;
-            transfer.send(existing.as_deref(), state.upload.as_ref()).await?;
+            let sending = transfer.send(existing.as_deref(), state.upload.as_ref()).boxed();
+            sender.unless_tier_is_down(bucket, &tiers, sending).await.ok_or(Failure::Waiting(TIER_IS_DOWN))??;
             if may_be_rewritten(key) && !is_listed(store, key).await? {
                 return Err(Failure::Hopeless(OTHER_KEY));
             }
@@ -206,10 +250,25 @@ impl Job {
             // A resumed upload has the tags with which it began.
         }
         if wanted.has_other_tags(store, key).await? {
-            self.require_lease()?;
-            store.set_tags(key, None, &wanted.object.tags).await?;
+            let tags = &wanted.object.tags;
+            self.change(store, move || KeyChange::SetTags(tags)).await?;
         }
         Ok(Sent::Current)
+    }
+
+    /// Gives up the key if the remote's object comes from a history that this bucket has lost, unless an admin has
+    /// allowed to replace it.
+    async fn require_not_newer(&self, state: &KeyState, head: &RemoteHead) -> Result<(), Failure> {
+        let Some(stamp) = state.unknown_stamp(head) else { return Ok(()) };
+        let remote = self.target.remote;
+        let read = move |view: &dyn MetadataView| mirror::mirror_of(view, remote);
+        let assigned = self.target.offsite.sender.metadata.read(Route::System, read).await?;
+        let written_ms = stamp.clock() >> 16;
+        if assigned.is_some_and(|assigned| written_ms < assigned.replaces_before_ms) {
+            Ok(())
+        } else {
+            Err(Failure::Hopeless(NEWER))
+        }
     }
 
     /// Like `find`, but a remote that refuses the key cannot have it.
@@ -245,6 +304,8 @@ impl Job {
         }
         Ok(match (state.object(), find(store, &self.key).await?) {
             (_, Found::OtherKey) | (None, Found::Nothing) => true,
+            // A later check is about that version, or it is none that this bucket has sent.
+            (_, Found::Object(head)) if state.unknown_stamp(&head).is_some() => true,
             (None, Found::Object(_)) | (Some(_), Found::Nothing) => false,
             (Some(_), Found::Object(head)) if state.is_outdated_by(&head) => true,
             (Some(wanted), Found::Object(head)) => {
@@ -254,16 +315,19 @@ impl Job {
     }
 
     /// Returns `None` if the range does not have all of the key at the moment, so that an absent object proves nothing.
+    /// So it does if the key may have arrived from another sender since the lease was renewed.
     async fn read_state(&self, is_check: bool) -> Result<Option<KeyState>> {
         let offsite = &self.target.offsite;
         let space = offsite.space();
         let id = offsite.id();
         let key = self.key.clone();
         let numbers = self.numbers.clone();
+        let sender = offsite.sender.remote_states.sender;
         let read = move |view: &dyn MetadataView| {
             let Some(range) = bucket::query::bucket_by_id(view, space.owner, space.bucket)? else { return Ok(None) };
             if !bucket_range::query::holds(view, space.owner, &range, &key)?
                 || bucket_range::query::is_partial(&range, &key)
+                || !is_leased_to(view, space, sender)?
             {
                 return Ok(None);
             }
@@ -271,6 +335,7 @@ impl Job {
             let mut state = KeyState {
                 rows: Vec::new(),
                 checks: Vec::new(),
+                changes: record(view, &space.mirror_key(id, &key))?,
                 wanted: mirror::wanted(view, space, &rules, id, &key)?,
                 parts: Vec::new(),
                 upload: record(view, &space.mirror_upload(id, &key))?,
@@ -300,8 +365,11 @@ impl Job {
 /// Returns the result of each row. `Err` says why the key is given up.
 fn settlements(state: &KeyState, sent: Result<Sent, String>) -> Vec<MirrorResult> {
     let names_wanted = |row: &OutboxRecord| Some(row.version) == state.version();
+    let changed = state.changes.as_ref().map_or(0, |changes| changes.changed);
+    let has_changed_once = state.changes.as_ref().is_none_or(|changes| changes.row == Some(changed));
     // Only after the first write can no request with another state of the key be on its way.
-    let is_first_write = sent == Ok(Sent::FirstWrite) && state.rows.iter().all(|(_, row)| names_wanted(row));
+    let is_first_write =
+        sent == Ok(Sent::FirstWrite) && has_changed_once && state.rows.iter().all(|(_, row)| names_wanted(row));
     // Even a key that is not wanted any more is checked, because its next object may count as a first write.
     let checks = if sent.is_err() {
         Checks::Nothing
@@ -319,7 +387,12 @@ fn settlements(state: &KeyState, sent: Result<Sent, String>) -> Vec<MirrorResult
             Err(reason) if at == dead_letter => Settlement::GivenUp { reason: reason.clone() },
             Ok(_) | Err(_) => Settlement::Dropped,
         };
-        MirrorResult::RowSettled { clock: *clock, result, checks: if at == 0 { checks } else { Checks::Nothing } }
+        MirrorResult::RowSettled {
+            clock: *clock,
+            changed,
+            result,
+            checks: if at == 0 { checks } else { Checks::Nothing },
+        }
     };
     state.rows.iter().enumerate().map(settle).collect()
 }

@@ -12,7 +12,7 @@ use onggi_cluster::ErrorKind;
 use onggi_cluster::client::MetadataClient;
 use onggi_cluster::data::{ContentStream, DataKey};
 use onggi_cluster::remote::{
-    PutOptions, RemoteBody, RemoteErrorKind, RemoteHead, RemotePart, RemoteResult, RemoteStore,
+    KeyChange, PutOptions, RemoteBody, RemoteErrorKind, RemoteHead, RemotePart, RemoteResult, RemoteStore,
 };
 use onggi_metadata::object::Content;
 use onggi_metadata::replication::mirror::{MirrorResult, MirrorUploadRecord};
@@ -103,9 +103,15 @@ impl<'a> Transfer<'a> {
 
     /// The inner result is the remote's answer.
     async fn put(&self, options: &PutOptions) -> Result<RemoteResult<()>, Failure> {
-        let (body, _permit) = self.body(0..self.wanted.object.bytes).await?;
-        self.job.require_lease()?;
-        Ok(self.store.put(&self.job.key, options, body).await.map(drop))
+        let mut signing = self.job.target.state.fence.first_signing();
+        loop {
+            let (body, _permit) = self.body(0..self.wanted.object.bytes).await?;
+            if let Some(result) =
+                self.job.attempt_change(self.store, KeyChange::Put(options, body), &mut signing).await?
+            {
+                return Ok(result);
+            }
+        }
     }
 
     async fn send_in_parts(&self, recorded: Option<&MirrorUploadRecord>) -> Result<(), Failure> {
@@ -127,12 +133,11 @@ impl<'a> Transfer<'a> {
             parts.push(part?);
         }
         parts.sort_unstable_by_key(|part| part.number);
-        self.job.require_lease()?;
-        match self.store.complete_upload(key, &upload, &parts).await {
+        match self.job.write(self.store.complete_upload(key, &upload, &parts)).await? {
             Ok(_) => Ok(()),
             Err(error) if error.kind == RemoteErrorKind::Rejected => {
                 // The same parts would be refused again.
-                ignore_refusal(self.store.abort_upload(key, &upload).await)?;
+                abort(self.store, key, &upload).await?;
                 self.record(None).await?;
                 Err(error.into())
             }
@@ -148,23 +153,20 @@ impl<'a> Transfer<'a> {
         let key = &self.job.key;
         let remote = self.job.target.remote;
         let version = self.wanted.version.version;
-        match recorded.filter(|recorded| recorded.remote == remote) {
-            Some(recorded) if recorded.version == version => {
-                return match self.store.list_parts(key, &recorded.id).await {
-                    Ok(parts) => Ok((recorded.id.clone(), parts)),
-                    // A late request may just have completed it, which the next job sees.
-                    Err(error) if error.kind == RemoteErrorKind::NoSuchUpload => {
-                        self.record(None).await?;
-                        Err(Failure::Later)
-                    }
-                    Err(error) if matches!(error.kind, RemoteErrorKind::Denied | RemoteErrorKind::Unsupported) => {
-                        Ok((recorded.id.clone(), Vec::new()))
-                    }
-                    Err(error) => Err(error.into()),
-                };
-            }
-            Some(outdated) => ignore_refusal(self.store.abort_upload(key, &outdated.id).await)?,
-            None => {}
+        // The job has aborted the upload of another version.
+        if let Some(recorded) = recorded.filter(|recorded| recorded.remote == remote && recorded.version == version) {
+            return match self.store.list_parts(key, &recorded.id).await {
+                Ok(parts) => Ok((recorded.id.clone(), parts)),
+                // A late request may just have completed it, which the next job sees.
+                Err(error) if error.kind == RemoteErrorKind::NoSuchUpload => {
+                    self.record(None).await?;
+                    Err(Failure::Later)
+                }
+                Err(error) if matches!(error.kind, RemoteErrorKind::Denied | RemoteErrorKind::Unsupported) => {
+                    Ok((recorded.id.clone(), Vec::new()))
+                }
+                Err(error) => Err(error.into()),
+            };
         }
         let options = self.wanted.put_options();
         let id = match self.store.create_upload(key, &options).await {
@@ -235,6 +237,10 @@ impl<'a> Transfer<'a> {
     }
 }
 
+pub async fn abort(store: &dyn RemoteStore, key: &str, upload: &str) -> RemoteResult<()> {
+    ignore_refusal(store.abort_upload(key, upload).await)
+}
+
 /// Aborts every upload of the key, including those whose ids never arrived here.
 pub async fn abort_all(store: &dyn RemoteStore, key: &str, recorded: Option<&MirrorUploadRecord>) -> RemoteResult<()> {
     if has_dot_segment(key) {
@@ -246,7 +252,7 @@ pub async fn abort_all(store: &dyn RemoteStore, key: &str, recorded: Option<&Mir
     ids.sort_unstable();
     ids.dedup();
     for id in &ids {
-        ignore_refusal(store.abort_upload(key, id).await)?;
+        abort(store, key, id).await?;
     }
     Ok(())
 }
@@ -254,7 +260,7 @@ pub async fn abort_all(store: &dyn RemoteStore, key: &str, recorded: Option<&Mir
 /// Aborts the upload of a rule that was removed, unless its remote was removed too.
 pub async fn abort_recorded(metadata: &MetadataClient, key: &str, upload: &MirrorUploadRecord) -> RemoteResult<()> {
     match metadata.remotes().open(upload.remote).await {
-        Ok(store) => ignore_refusal(store.abort_upload(key, &upload.id).await),
+        Ok(store) => abort(&*store, key, &upload.id).await,
         Err(error) if error.kind == RemoteErrorKind::Removed => Ok(()),
         Err(error) => Err(error),
     }
