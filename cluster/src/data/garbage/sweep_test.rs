@@ -112,6 +112,7 @@ impl Bench {
         let spaces = DiskSpaces::new(NodeId(1), disk, chunks, peers.clone(), replicas.subscribe(), Default::default());
         let options = SweepOptions { interval: Duration::from_secs(1), grace: GRACE };
         let tiers = TierSweeper::new(TierSweeperParts {
+            tier_options: crate::data::TierOptions::default(),
             clock: clock.clone(),
             random: onggi_storage_engine::env::Environment::real().random,
             blobs: RemoteBlobs::new(Arc::new(NoTiers), replicas.subscribe(), references.clone()),
