@@ -1,6 +1,7 @@
 //! Copies or moves one entry from a tree or shared folder to another, for protocols in which the copy may replace a
 //! file. A replaced file gets the current contents as a new revision. Anything else is left to `with_history`, except
-//! before format level 4, where only the current contents are copied. A copy that cannot be finished is rolled back.
+//! for the temporary files of a save and before format level 4, where only the current contents are copied.
+//! A copy that cannot be finished is rolled back.
 //!
 //! Invariant: the source of a move goes to the trash only when the copy is complete, and only if the source has not
 //! changed since it was copied.
@@ -28,6 +29,8 @@ pub struct CrossTreeCopy {
     /// The write mode for a file. A folder always needs an unused name.
     pub mode: WriteMode,
     pub is_move: bool,
+    /// Whether the copy is a temporary file or a backup that a program makes while it saves. It needs no history.
+    pub is_temporary: bool,
 }
 
 impl CrossTreeCopy {
@@ -41,7 +44,10 @@ impl DriveService {
     pub async fn copy_across(&self, request: CrossTreeCopy) -> Result<Entry> {
         let service = self.clone();
         run_to_completion(async move {
-            if request.mode == WriteMode::Add && service.metadata.level() >= TreeChange::MOVE_ACROSS_LEVEL {
+            if request.mode == WriteMode::Add
+                && !request.is_temporary
+                && service.metadata.level() >= TreeChange::MOVE_ACROSS_LEVEL
+            {
                 let CrossTreeCopy { from, source, to, path, is_move, .. } = request;
                 let rev = source.record.file().map(|file| file.head.rev);
                 let source = At::Entry(source.record.id);

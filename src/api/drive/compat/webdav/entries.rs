@@ -237,7 +237,10 @@ async fn save(
     let rev = is_conditional.then_some(file.head.rev);
     request
         .drive
-        .save_file(&request.actor, SaveFile { from: source.record.id, rev, to: to.clone(), mode, is_move })
+        .save_file(
+            &request.actor,
+            SaveFile { from: source.record.id, rev, to: to.clone(), mode, is_move, is_temporary },
+        )
         .await
 }
 
@@ -265,6 +268,10 @@ async fn replace(
     let result = if !is_move && source.record.is_folder() && request.header("depth") == Some("0") {
         request.drive.create_folder(&destination.actor, to, false).await
     } else if is_cross_tree {
+        // A shared file that is renamed to a backup name is copied.
+        let is_backup = !is_move && request.head.method == "MOVE";
+        let is_temporary =
+            is_backup || request.is_in_mount(MountKind::Drafts) || destination.is_in_mount(MountKind::Drafts);
         let from = request.actor.clone();
         let path = to;
         let to = destination.actor.clone();
