@@ -116,8 +116,19 @@ async fn revision(client: &DriveClient, file: File, rev: String) -> Result<File>
             file.path
         ));
     };
-    let Revision { rev, size, modified, client_modified, executable, private, content_hash, .. } = found;
-    Ok(File { id: file.id, path: file.path, rev, size, modified, client_modified, executable, private, content_hash })
+    let Revision {
+        rev,
+        size,
+        modified,
+        client_modified,
+        executable,
+        private,
+        content_hash,
+        author,
+        author_deleted,
+        ..
+    } = found;
+    Ok(File { rev, size, modified, client_modified, executable, private, content_hash, author, author_deleted, ..file })
 }
 
 /// Returns the local path of an entry, which is always inside `to`.
