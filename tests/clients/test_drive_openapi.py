@@ -126,6 +126,10 @@ def test_account(api, drive_server):
     basic = base64.b64encode(f"carla:{made['password']}".encode()).decode()
     api.ask("get", "/account", token=None, headers={"Authorization": f"Basic {basic}"})
     api.ask("delete", "/account/app_passwords/{id}", into={"id": made["id"]})
+    public_key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 43
+    added = api.ask("post", "/account/ssh_keys", json={"key": public_key, "name": "laptop"}).json()
+    assert api.ask("get", "/account/ssh_keys").json() == {"ssh_keys": [added], "sftp": None}
+    api.ask("delete", "/account/ssh_keys/{id}", into={"id": added["id"]})
 
     opened = api.ask("post", "/console/session", token=None, json={"user": "carla", "password": PASSWORD})
     page = {"token": None, "cookies": opened.cookies, "headers": {"X-Onggi-CSRF": opened.json()["csrf"]}}

@@ -1,0 +1,330 @@
+"""SFTP's files, in a drive, a space and a bucket: OpenSSH, sshfs, lftp, rclone and paramiko with their defaults."""
+
+import itertools
+import os
+import random
+import shutil
+import subprocess
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from paramiko.sftp import CMD_EXTENDED
+
+from drive_user import endpoint_of, sign_up, with_space
+from payload import KIB, MIB, payload
+from sftp_door import BINARY, HOST, Door, Login, new_key
+from test_drive_webdav import browser
+from test_replication import wait_until
+
+TIME = 1_600_000_000
+NAMES = ["plain.txt", "a b+c%20&#.txt", "한글.txt", "sub/deep/er.bin"]
+numbers = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def door(tmp_path_factory):
+    door = Door.start(tmp_path_factory.mktemp("sftp"))
+    yield door
+    door.server.stop()
+
+
+@pytest.fixture(scope="module")
+def tops(door):
+    """Returns the login and the top folder for each kind of place."""
+    ana = sign_up(BINARY, door.server, "ana")
+    with_space(BINARY, door.server, ana, "sales", "editor")
+    key = {"key": new_key(door.folder / "ana")}
+    browser(ana).post(f"{ana.url}/account/ssh_keys", json=key, headers=ana.headers).raise_for_status()
+    person = Login(door, "ana", key_file=door.folder / "ana")
+    endpoint = endpoint_of(BINARY, door.server, "ana")
+    endpoint.boto3().create_bucket(Bucket="jars")
+    program = Login(door, endpoint.access_key, endpoint.secret_key)
+    return {"drive": (person, ""), "space": (person, "/Shared with me/sales"), "bucket": (program, "/jars")}
+
+
+@dataclass
+class Place:
+    login: Login
+    folder: str
+
+    @contextmanager
+    def sftp(self):
+        with self.login.sftp() as sftp:
+            sftp.chdir(self.folder)
+            yield sftp
+
+    def batch(self, *lines, **more):
+        return self.login.batch(f'cd "{self.folder}"', *lines, **more)
+
+    def read(self, name):
+        with self.sftp() as sftp:
+            return read(sftp, name)
+
+
+@pytest.fixture(params=["drive", "space", "bucket"])
+def place(request, tops):
+    login, top = tops[request.param]
+    place = Place(login, f"{top}/test-{next(numbers)}")
+    with login.sftp() as sftp:
+        sftp.mkdir(place.folder)
+    return place
+
+
+@pytest.fixture
+def local(tmp_path):
+    """A small tree, with an empty file, an empty folder, and a file that is too large to be held in memory."""
+    top = tmp_path / "local"
+    (top / "sub" / "deep").mkdir(parents=True)
+    (top / "nothing").mkdir()
+    for name, size in zip(NAMES, [0, 1, 40 * KIB, 5 * MIB + 1], strict=True):
+        (top / name).write_bytes(payload(size))
+        os.utime(top / name, (TIME, TIME))
+    return top
+
+
+def files(top: Path):
+    return {str(path.relative_to(top)): (path.read_bytes(), int(path.stat().st_mtime)) for path in top.rglob("*") if path.is_file()}
+
+
+def read(sftp, name):
+    with sftp.open(name) as file:
+        file.prefetch()
+        return file.read()
+
+
+def write(sftp, name, data, mode="w"):
+    with sftp.open(name, mode) as file:
+        file.write(data)
+
+
+def close(sftp, file):
+    """Closes a file and raises the server's error, which paramiko's own `close` hides."""
+    file.flush()
+    sftp._request(4, file.handle)
+
+
+def test_openssh_sftp(place, local, tmp_path):
+    place.batch(f"put -Rp {local} up", "rename up moved", f"get -Rp moved {tmp_path}/back", "df", "chmod 600 moved/plain.txt")
+    assert files(tmp_path / "back") == files(local)
+    assert (tmp_path / "back" / "nothing").is_dir()
+    assert any(line.startswith("-rw") and "40960 Sep 13  2020" in line for line in place.batch("ls -l moved").splitlines())
+    place.batch("rmdir moved/sub", fails=True)
+    place.batch("rm moved/sub/deep/er.bin", "rmdir moved/sub/deep", "rmdir moved/sub")
+    place.batch("ls moved/sub", fails=True)
+    assert "unsupported" in place.batch("symlink moved/plain.txt link", fails=True)
+
+
+def test_openssh_resumes_in_both_directions(place, tmp_path):
+    data = payload(20 * MIB + 3)
+    (tmp_path / "whole").write_bytes(data)
+    (tmp_path / "part").write_bytes(data[: 3 * MIB + 1])
+    place.batch(f"put {tmp_path}/part big", f"reput {tmp_path}/whole big", f"reget big {tmp_path}/part")
+    assert (tmp_path / "part").read_bytes() == data == place.read("big")
+
+
+def test_scp_overwrites_with_shorter_and_longer_files(place, tmp_path):
+    login, file = place.login, tmp_path / "file"
+    for size in (MIB, 100, 3 * MIB, MIB + 1, 0):
+        file.write_bytes(random.randbytes(size))
+        login.run("scp", "-s", *login.options(), file, login.remote(place.folder))
+        login.run("scp", "-s", *login.options(), login.remote(f"{place.folder}/file"), tmp_path / "back")
+        assert (tmp_path / "back").read_bytes() == file.read_bytes()
+
+
+def test_lftp_mirrors(place, local, tmp_path):
+    login = place.login
+    script = f"""
+        set sftp:connect-program "ssh -a -x {" ".join(login.options())}"; set cmd:fail-exit yes; set net:max-retries 1
+        open -u {login.user},{login.password} sftp://{HOST}; cd "{place.folder}"
+        mirror -R {local} up; mv up/plain.txt up/other.txt; mv up/other.txt up/plain.txt; mirror up {tmp_path}/back
+        pget -n 3 up/sub/deep/er.bin -o {tmp_path}/pieces; rm -r up
+    """
+    login.run("lftp", "--norc", "-c", script)
+    assert files(tmp_path / "back") == files(local)
+    assert (tmp_path / "pieces").read_bytes() == (local / NAMES[-1]).read_bytes()
+    with place.sftp() as sftp:
+        assert sftp.listdir() == []
+
+
+def test_rclone_syncs_once(place, local, tmp_path):
+    login = place.login
+    obscured = login.run("rclone", "obscure", login.password or "none").strip()
+    proof = f"key_file = {login.key_file}" if login.key_file else f"pass = {obscured}"
+    settings = f"type = sftp\nhost = {HOST}\nport = {login.door.port}\nuser = {login.user}\nknown_hosts_file = {login.door.known_hosts}"
+    (tmp_path / "rclone.conf").write_text(f"[door]\n{settings}\n{proof}\n")
+
+    def rclone(*words):
+        return login.run("rclone", "--config", tmp_path / "rclone.conf", "--retries=1", "-v", *words)
+
+    remote = f"door:{place.folder}"
+    assert "Copied (new)" in rclone("sync", local, f"{remote}/up")
+    assert "nothing to transfer" in rclone("sync", local, f"{remote}/up")
+    rclone("move", f"{remote}/up", f"{remote}/moved")
+    rclone("sync", f"{remote}/moved", tmp_path / "back")
+    assert files(tmp_path / "back") == files(local)
+    assert "Free:" in rclone("about", remote)
+    rclone("purge", f"{remote}/moved")
+
+
+def test_sshfs(place, local, tmp_path):
+    login, mount = place.login, tmp_path / "mount"
+    if not os.access("/dev/fuse", os.R_OK | os.W_OK):
+        pytest.skip("NOT TESTED: sshfs needs /dev/fuse")
+    mount.mkdir()
+    command = ["sshfs", "-f", *login.options(), login.remote(place.folder), mount]
+    with subprocess.Popen(command, env=login.environment(), stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as sshfs:
+        try:
+            wait_until("sshfs has mounted or failed", lambda: mount.is_mount() or sshfs.poll() is not None)
+            if sshfs.poll() is not None and "fuse" in (error := sshfs.stderr.read()):
+                pytest.skip(f"NOT TESTED: sshfs may not mount: {error}")
+            assert mount.is_mount()
+            login.run("cp", "-a", local, mount / "up")
+            assert files(mount / "up") == files(local)
+            script = "echo one > a; echo two >> a; mv a b; sed -i s/one/1/ b; printf X | dd of=b bs=1 seek=2 conv=notrunc; truncate -s 4 b"
+            login.run("sh", "-ec", f"cd {mount}; {script}; touch empty; rm -r up")
+            assert (sorted(os.listdir(mount)), shutil.disk_usage(mount).free > 0) == (["b", "empty"], True)
+        finally:
+            subprocess.run(["fusermount3", "-uz", mount], check=False)
+            sshfs.terminate()
+    assert place.read("b") == b"1\nXw"
+
+
+def test_writes_land_in_any_order_within_the_window(place):
+    data, piece = payload(20 * MIB), 32 * KIB
+    offsets = list(range(0, len(data), piece))
+    groups = [offsets[start : start + 128] for start in range(0, len(offsets), 128)]
+    with place.sftp() as sftp, sftp.open("shuffled", "w") as file:
+        file.set_pipelined()
+        for offset in (offset for group in groups for offset in random.sample(group, len(group))):
+            file.seek(offset)
+            file.write(data[offset : offset + piece])
+    with place.sftp() as sftp, sftp.open("shuffled") as file:
+        ranges = [(len(data) - 5, 5), (0, 10), (9 * MIB, 100 * KIB), (9 * MIB - 1, 2)]
+        assert list(file.readv(ranges)) == [data[start : start + size] for start, size in ranges]
+    assert place.read("shuffled") == data
+
+
+def test_a_file_is_changed_in_place_or_not_at_all(place):
+    data = payload(2 * MIB)
+    with place.sftp() as sftp:
+        write(sftp, "file", data)
+        with sftp.open("file", "r+") as file:
+            file.seek(MIB)
+            file.write(b"middle")
+            file.seek(len(data) + 3)
+            file.write(b"end")
+        write(sftp, "file", b"!", "a")
+        changed = data[:MIB] + b"middle" + data[MIB + 6 :] + b"\0\0\0end!"
+        assert read(sftp, "file") == changed
+        for offset, message in [(0, "front to back"), (1 << 40, "gaps"), (2**64 - 2, "gaps")]:
+            file = sftp.open("file", "w")
+            file.write(data)
+            file.seek(offset)
+            with pytest.raises(OSError, match=message):
+                file.write(b"late")
+            with pytest.raises(OSError, match=message):
+                sftp._request(4, file.handle)
+        assert read(sftp, "file") == changed
+
+
+def test_an_append_does_not_undo_the_write_of_another(place):
+    with place.sftp() as one, place.sftp() as other:
+        write(one, "log", b"first")
+        appended, opened = one.open("log", "a"), one.open("log")
+        appended.write(b" more")
+        new = one.open("new", "wx")
+        write(other, "log", b"replaced")
+        write(other, "new", b"theirs")
+        for file in (appended, new):
+            with pytest.raises(OSError):
+                close(one, file)
+        with pytest.raises(OSError, match="changed"):
+            opened.read()
+        assert [read(one, "log"), read(one, "new")] == [b"replaced", b"theirs"]
+
+
+@pytest.mark.parametrize("ending", ["connection", "channel"])
+def test_a_file_that_is_not_closed_is_not_stored(place, ending):
+    with place.sftp() as sftp:
+        write(sftp, "old", b"old")
+        unclosed = [sftp.open(name, "w") for name in ("old", "small", "large")]
+        for file, size in zip(unclosed, (5 * MIB, 10, MIB), strict=True):
+            file.write(payload(size))
+        assert (sftp.stat("small").st_size, sorted(sftp.listdir())) == (10, ["large", "old", "small"])
+        channel = sftp.get_channel()
+        if ending == "channel":
+            channel.shutdown_write()
+            assert channel.recv_exit_status() == 0
+        channel.get_transport().close()
+    wait_until("the uploads have ended", lambda: 'requests_in_flight{api="sftp"} 0' in metrics(place.login.door))
+    with place.sftp() as sftp:
+        assert (sftp.listdir(), read(sftp, "old")) == (["old"], b"old")
+
+
+def metrics(door):
+    return browser(door.server.endpoint).get(f"{door.server.web}/metrics").text
+
+
+def test_renames_and_folders(place):
+    with place.sftp() as sftp:
+        sftp.mkdir("folder")
+        for name in ("a", "b", "folder/c"):
+            write(sftp, name, name.encode())
+        refused = [
+            (sftp.rename, "a", "b"), (sftp.posix_rename, "a", "folder"), (sftp.posix_rename, "folder", "a"), (sftp.mkdir, "a"),
+            (sftp.rename, "folder", "folder/inside"), (sftp.remove, "folder"), (sftp.rmdir, "folder"), (sftp.rmdir, "a"),
+            (sftp.mkdir, "folder"), (sftp.open, "folder", "w"), (sftp.open, "folder"), (sftp.open, "a", "wx"), (sftp.listdir, "a"),
+        ]  # fmt: skip
+        for call, *arguments in refused:
+            with pytest.raises(OSError):
+                call(*arguments)
+        for call, *arguments in [(sftp.stat, "x"), (sftp.remove, "x"), (sftp.rename, "x", "y"), (sftp.open, "x", "r+"), (sftp.listdir, "x")]:
+            with pytest.raises(FileNotFoundError):
+                call(*arguments)
+        sftp.posix_rename("a", "b")
+        with sftp.open("scan.filepart", "w") as file:
+            file.write(b"scan")
+            sftp.rename("scan.filepart", "folder/scan")
+            file.write(b"ned")
+        sftp.rename("folder", "Folder")
+        assert (sorted(sftp.listdir()), read(sftp, "b"), read(sftp, "Folder/scan")) == (["Folder", "b"], b"a", b"scanned")
+        with sftp.open("synced", "w") as file:
+            file.write(b"kept")
+            sftp._request(CMD_EXTENDED, "fsync@openssh.com", file.handle)
+            assert place.read("synced") == b"kept"
+
+
+def test_a_file_moves_between_a_drive_and_a_space_and_between_buckets(tops):
+    for login, source, target in [(tops["drive"][0], "/far", "/Shared with me/sales/far"), (tops["bucket"][0], "/jars/far", "/pots/far")]:
+        with login.sftp() as sftp:
+            if target.startswith("/pots"):
+                sftp.mkdir("/pots")
+            sftp.mkdir(source)
+            write(sftp, f"{source}/file", payload(MIB))
+            sftp.rename(source, target)
+            assert read(sftp, f"{target}/file") == payload(MIB)
+            with pytest.raises(FileNotFoundError):
+                sftp.stat(source)
+
+
+def test_objects_keep_their_metadata_and_long_listings_are_complete(door, tops):
+    s3 = endpoint_of(BINARY, door.server, "ana").boto3()
+    s3.create_bucket(Bucket="many")
+    kept = {"ContentType": "text/x-kept", "CacheControl": "no-cache", "ServerSideEncryption": "AES256"}
+    s3.put_object(Bucket="many", Key="kept", Body=b"x", Metadata={"by": "s3"}, Tagging="a=b", **kept)
+    for key in ("odd//key", "odd/../key"):
+        s3.put_object(Bucket="many", Key=key, Body=b"")
+    login = tops["bucket"][0]
+    names = [f"{number:04}" for number in range(1001)]
+    with login.sftp() as sftp:
+        sftp.utime("/many/kept", (TIME, TIME))
+        for name in names:
+            write(sftp, f"/many/long/{name}", b"")
+        assert (sftp.listdir("/many/long"), sftp.listdir("/many/odd")) == (names, [])
+        write(sftp, "/many/scan.pdf", b"%PDF")
+    head = s3.head_object(Bucket="many", Key="kept")
+    assert ({name: head[name] for name in kept}, head["Metadata"]) == (kept, {"by": "s3", "mtime": str(TIME)})
+    assert s3.get_object_tagging(Bucket="many", Key="kept")["TagSet"] == [{"Key": "a", "Value": "b"}]
+    assert s3.head_object(Bucket="many", Key="scan.pdf")["ContentType"] == "application/pdf"
