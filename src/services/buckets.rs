@@ -128,7 +128,7 @@ impl BucketService {
     /// Clients delete a bucket right after its last object, when its mirrors have not sent that delete yet.
     async fn delete_after_mirrors(&self, owner: UserId, name: &BucketName) -> Result<()> {
         // Clients give up after a minute.
-        const WAIT_MAX: Duration = Duration::from_secs(40);
+        const WAIT_MAX: Duration = Duration::from_secs(50);
         const PAUSE: Duration = Duration::from_millis(500);
         let deadline = Instant::now() + WAIT_MAX;
         loop {

@@ -2,6 +2,7 @@
 
 import gzip
 import itertools
+import json
 import re
 from collections import Counter
 from dataclasses import dataclass
@@ -14,10 +15,14 @@ from other_stores import STORES
 from payload import MIB, payload
 from remotes import HEADERS, ON_LOOPBACK, PREFIX, Place, Remote, admin, assert_secret_is_nowhere, rclone_check, sample_bodies, try_admin
 from server import Server
+from test_backup import backup, successor
 from test_encryption import KEY, sse_c
 from test_iam import code_of
 from test_named_keys import start, under
 from test_replication import wait_until
+
+EXPIRY_SECONDS = 4
+SETTINGS = (ON_LOOPBACK, f"remotes.write_expiry={EXPIRY_SECONDS}s")
 
 
 @dataclass
@@ -51,7 +56,7 @@ class Mirror:
 
 @pytest.fixture
 def new_mirror(stack, tmp_path, other_store):
-    server = start(stack, tmp_path / "onggi", ON_LOOPBACK)
+    server = start(stack, tmp_path / "onggi", *SETTINGS)
     return lambda store: Mirror(server, Place.create(server.endpoint), Remote.add(stack, server, other_store(store)))
 
 
@@ -120,10 +125,59 @@ def test_an_older_request_never_lands_last(new_mirror):
     for mirror in mirrors:
         mirror.wait_until_sent()
         mirror.remote.proxy.heal()
+    # Each store has refused the old requests, so there is nothing to repair.
     expected = {"overwritten": b"new", "repeated": b"new", "written again": b"new", "deleted": None}
     for store, mirror in zip(STORES, mirrors, strict=True):
         there = mirror.remote.place
-        wait_until(f"{store} has the latest", lambda there=there: {key: there.find(key) for key in expected} == expected)
+        assert {key: there.find(key) for key in expected} == expected, store
+        late = [request.status for request in mirror.remote.proxy.requests if request.fault is Fault.LATE]
+        assert late in ([403] * 3, [400] * 3), store
+
+
+def test_a_restored_store_replaces_newer_objects_only_at_an_admins_word(new_mirror, stack, tmp_path):
+    live = new_mirror("garage")
+    there = live.remote.place
+    live.here.put_all(dict.fromkeys(["changed", "same"], b"old"))
+    live.begin("--deletes")
+    live.wait_until_sent()
+    backup(live.server, "create", tmp_path / "backups")
+    live.here.put("changed", b"newer")
+    live.wait_until_sent()
+    server = successor(stack, tmp_path / "restored", live.server, *SETTINGS)
+    live.begin("--stop")
+    backup(server, "restore", tmp_path / "backups")
+    restored = Mirror(server, Place(server.endpoint, live.here.bucket), live.remote)
+    admin(server, "remote", "update", live.remote.name, "--writable")
+    admin(server, "remote", "resync", live.here.bucket)
+    restored.wait_until_sent()
+    assert there.get("changed") == b"newer"
+    assert [letter["key"] for letter in restored.status()["letters"]] == ["changed"]
+    verified = try_admin(server, "remote", "verify", live.here.bucket)
+    assert verified.returncode != 0 and "--replace-newer" in verified.stderr
+    assert [version["key"] for version in json.loads(verified.stdout)[0]["newer"]] == ["changed"]
+
+    admin(server, "remote", "resync", live.here.bucket, "--replace-newer")
+    restored.wait_until_sent()
+    assert there.get("changed") == b"old"
+    assert restored.is_verified() and restored.status()["dead_letters"] == 0
+
+
+def test_deleting_a_bucket_drops_no_delete_and_leaves_no_upload(new_mirror):
+    emptied, dropped = new_mirror("garage"), new_mirror("garage")
+    emptied.begin("--deletes")
+    emptied.here.put("k", b"1")
+    emptied.wait_until_sent()
+    emptied.here.delete("k")
+    emptied.here.s3.delete_bucket(Bucket=emptied.here.bucket)
+    assert emptied.remote.place.list_keys() == []
+
+    dropped.remote.proxy.rule = lambda request: Fault.FULL if "partNumber" in request.query else None
+    dropped.begin()
+    dropped.here.put("large", payload(17 * MIB))
+    wait_until("a part is refused", lambda: any(request.fault for request in dropped.remote.proxy.requests))
+    assert dropped.remote.place.uploads()
+    admin(dropped.server, "bucket", "delete", dropped.here.bucket, "--with-objects")
+    assert not dropped.remote.place.uploads()
 
 
 @pytest.mark.parametrize("store", ["minio", "seaweedfs"])

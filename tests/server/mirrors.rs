@@ -31,7 +31,7 @@ fn wait_until_in_sync(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_bucket_is_mirrored_to_the_remote_that_an_admin_has_assigned_to_it() {
-    let here = Node::start(&["--set", "remotes.allowed_networks=127.0.0.0/8"]);
+    let here = Node::start(&["--set", "remotes.allowed_networks=127.0.0.0/8", "--set", "remotes.write_expiry=4s"]);
     let there = Node::start(&[]);
     let far = there.s3_client();
     far.create_bucket().bucket("copy").send().await.unwrap();

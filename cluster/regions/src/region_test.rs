@@ -6,6 +6,7 @@ mod imported;
 mod offsite;
 mod opaque_etags;
 mod rollback;
+mod simulation;
 mod turns;
 mod what_comes;
 

@@ -54,7 +54,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for making sure that this disk's copy of the system group is not stalled, while it shows nothing to send.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Applies until `with_write_expiry` is called.
-const WRITE_EXPIRY: Duration = Duration::from_secs(20);
+const WRITE_EXPIRY: Duration = Duration::from_secs(30);
 /// Outboxes that are checked for rows at once.
 const CHECKS_AT_ONCE_MAX: usize = 64;
 

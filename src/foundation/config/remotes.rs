@@ -15,6 +15,6 @@ section! {
         allowed_networks: Vec<IpNet> = Vec::new();
         /// How long a write to a mirror is valid, from 2 seconds to 15 minutes. A key is not written again until its last
         /// write has expired, so that no write can overtake another. All machines need the same value.
-        write_expiry: Duration = Duration::from_secs(20);
+        write_expiry: Duration = Duration::from_secs(30);
     }
 }

@@ -1,5 +1,8 @@
 //! Tests mirrors against a remote in memory that loses, delays and repeats requests.
 
+mod lost_changes;
+mod tiers;
+
 use onggi_cluster::remote::memory::{Faults, MemoryRemote, add_remote};
 use onggi_cluster::remote::{PutOptions, RemoteBody, RemoteId, RemoteStore};
 use onggi_metadata::bucket_range::{Edge, Goal};
@@ -75,6 +78,26 @@ impl Mirrored {
         self.region.change(OwnerChange::SetReplication(set)).await;
     }
 
+    async fn set_rule_for_new_objects(&self) {
+        let rule = ReplicationRule { existing_objects: Some(false), ..rule_for_all(Destination::from_remote("far")) };
+        self.set_rules(vec![rule]).await;
+    }
+
+    /// Sets a lifecycle rule by which every object has expired.
+    async fn expire_everything(&self) {
+        let rule = LifecycleRule {
+            id: "at once".to_owned(),
+            enabled: true,
+            filter: LifecycleFilter::default(),
+            expiration: Some(Expiration::Date(0)),
+            noncurrent: None,
+            upload_days: None,
+            transitions: Vec::new(),
+        };
+        let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
+        self.region.change(OwnerChange::SetLifecycle(SetLifecycle { bucket: self.bucket, lifecycle })).await;
+    }
+
     fn space(&self) -> BucketSpace {
         BucketSpace::new(owner(), self.bucket)
     }
@@ -142,16 +165,16 @@ impl Mirrored {
         assert_eq!(self.at_remote(), self.local().await);
     }
 
-    /// Returns the keys that are missing, extra and different at the remote.
-    async fn verify(&self) -> [Vec<String>; 3] {
+    /// Returns the keys that are missing, extra, different and newer at the remote.
+    async fn verify(&self) -> [Vec<String>; 4] {
         let comparison = RegionComparison::new(self.region.cluster.metadata(), Arc::new(NoRegions));
         let destination = (ID, Destination::from_remote("far"));
         let compared = Compared { owner: owner(), owner_name: String::new(), bucket: self.bucket, destination };
-        let mut keys: [Vec<String>; 3] = Default::default();
+        let mut keys: [Vec<String>; 4] = Default::default();
         let mut after = None;
         loop {
             let page = comparison.page(&compared, after).await.expect("compares");
-            for (keys, found) in keys.iter_mut().zip([page.missing, page.extra, page.different]) {
+            for (keys, found) in keys.iter_mut().zip([page.missing, page.extra, page.different, page.newer]) {
                 keys.extend(found.into_iter().map(|(key, _)| key));
             }
             after = page.next;
@@ -315,17 +338,7 @@ async fn an_object_expires_only_after_it_was_sent_and_then_at_the_remote_too() {
         let mirrored = Mirrored::new(bucket, 0).await;
         mirrored.set_rule(true).await;
         mirrored.put("k", 1).await;
-        let rule = LifecycleRule {
-            id: "at once".to_owned(),
-            enabled: true,
-            filter: LifecycleFilter::default(),
-            expiration: Some(Expiration::Date(0)),
-            noncurrent: None,
-            upload_days: None,
-            transitions: Vec::new(),
-        };
-        let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
-        mirrored.region.change(OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })).await;
+        mirrored.expire_everything().await;
         let versions = vec![("k".to_owned(), mirrored.versions("k").await[0])];
         let expire = OwnerChange::ExpireVersions(ExpireVersions { bucket, versions });
         mirrored.attempt(expire.clone()).await;
@@ -399,13 +412,13 @@ async fn a_key_that_cannot_be_sent_blocks_no_other_and_verify_finds_every_differ
     mirrored.remote.insert("b", Bytes::from_static(b"0123456789"));
     mirrored.remote.set_tags("c", None, &Vec::new()).await.expect("sets");
     mirrored.remote.insert("e", Bytes::new());
-    assert_eq!(mirrored.verify().await, [vec!["../outside", "a"], vec!["e"], vec!["b", "c"]]);
+    assert_eq!(mirrored.verify().await, [vec!["../outside", "a"], vec!["e"], vec!["b", "c"], vec![]]);
 
     mirrored.delete("../outside", VersionSelector::Latest).await;
     let refill = RefillOutbox::Begin { destination: ID, with_replicas: true };
     mirrored.region.change(OwnerChange::RefillOutbox { bucket: PLAIN, refill }).await;
     mirrored.drained().await;
-    assert_eq!(mirrored.verify().await, [vec![], vec!["e"], vec![]]);
+    assert_eq!(mirrored.verify().await, [vec![], vec!["e"], vec![], vec![]]);
     assert_eq!(mirrored.counts().await.0.dead_letters, 0);
     mirrored.region.stop().await;
 }

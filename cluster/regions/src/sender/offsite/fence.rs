@@ -11,6 +11,7 @@ use onggi_cluster::remote::{KeyChange, RemoteErrorKind, RemoteResult, RemoteStor
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::sender::offsite::BUFFERED_BYTES_MAX;
 use crate::sender::offsite::job::{Failure, Job};
 
 /// After this many changes in a row that a remote took only with an ordinary signature, it gets those at once. One in
@@ -23,7 +24,8 @@ pub struct Fence {
     expiry: Duration,
     hasher: RandomState,
     held: Mutex<HeldKeys>,
-    refusals: AtomicU32,
+    /// Of small changes and of streamed bodies. A proxy that collects each body delays mainly the large ones.
+    refusals: [AtomicU32; 2],
 }
 
 /// By the hashes of the keys. A collision only delays a key.
@@ -51,14 +53,6 @@ struct HoldGuard<'a> {
     may_have_effect: bool,
 }
 
-/// How the next attempt of a change is signed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Signing {
-    Expiring,
-    AfterRefusal,
-    Ordinary,
-}
-
 /// Returns how long after its call a change can take effect. The remote gets some time to finish what it has accepted.
 pub fn hold_time(expiry: Duration) -> Duration {
     expiry + expiry / 4
@@ -67,7 +61,7 @@ pub fn hold_time(expiry: Duration) -> Duration {
 impl Fence {
     pub fn new(expiry: Duration) -> Self {
         let held = HeldKeys { keys: HashMap::new(), purge_at: Instant::now() };
-        Self { expiry, hasher: RandomState::new(), held: Mutex::new(held), refusals: AtomicU32::new(0) }
+        Self { expiry, hasher: RandomState::new(), held: Mutex::new(held), refusals: Default::default() }
     }
 
     pub fn holds(&self, key: &str) -> bool {
@@ -77,15 +71,6 @@ impl Fence {
     pub fn holds_any_key(&self) -> bool {
         let now = Instant::now();
         self.held.lock().keys.values().any(|hold| hold.lasts(now))
-    }
-
-    pub fn first_signing(&self) -> Signing {
-        let is_refused = self.refusals.load(Ordering::Relaxed) >= REFUSALS_MAX;
-        if is_refused && !self.refusals.fetch_add(1, Ordering::Relaxed).is_multiple_of(RETRY_EVERY) {
-            Signing::Ordinary
-        } else {
-            Signing::Expiring
-        }
     }
 
     fn hold(&self, key: &str) -> HoldGuard<'_> {
@@ -127,21 +112,27 @@ impl Job {
         Ok(result)
     }
 
-    /// Returns `None` if the remote may have refused only the signature. The change is then made again, with `signing`.
+    /// Returns `None` if the remote may have refused only the signature. The caller then makes the change again.
     pub async fn attempt_change(
         &self,
         store: &dyn RemoteStore,
         change: KeyChange<'_>,
-        signing: &mut Signing,
+        was_refused: &mut bool,
     ) -> Result<Option<RemoteResult<()>>, Failure> {
         let fence = &self.target.state.fence;
         let key = self.key.as_str();
-        if *signing == Signing::Expiring {
+        let is_streamed = matches!(&change, KeyChange::Put(_, body) if body.bytes > BUFFERED_BYTES_MAX);
+        let refusals = &fence.refusals[usize::from(is_streamed)];
+        let is_hopeless = || {
+            refusals.load(Ordering::Relaxed) >= REFUSALS_MAX
+                && !refusals.fetch_add(1, Ordering::Relaxed).is_multiple_of(RETRY_EVERY)
+        };
+        if !*was_refused && !is_hopeless() {
             let result = self.write(store.change_within(key, change, fence.expiry)).await?;
             match result.as_ref().map_err(|error| error.kind) {
-                Ok(()) => fence.refusals.store(0, Ordering::Relaxed),
+                Ok(()) => refusals.store(0, Ordering::Relaxed),
                 Err(RemoteErrorKind::Denied | RemoteErrorKind::Rejected | RemoteErrorKind::Misconfigured) => {
-                    *signing = Signing::AfterRefusal;
+                    *was_refused = true;
                     return Ok(None);
                 }
                 Err(_) => {}
@@ -153,10 +144,7 @@ impl Job {
             KeyChange::Delete => self.write(store.delete(key, None)).await?,
             KeyChange::SetTags(tags) => self.write(store.set_tags(key, None, tags)).await?,
         };
-        if result.is_ok()
-            && *signing == Signing::AfterRefusal
-            && fence.refusals.fetch_add(1, Ordering::Relaxed) < REFUSALS_MAX
-        {
+        if result.is_ok() && *was_refused && refusals.fetch_add(1, Ordering::Relaxed) < REFUSALS_MAX {
             tracing::warn!(
                 "a mirror has taken a write only without a short expiry; if its link is slow, raise `remotes.write_expiry`"
             );
@@ -170,10 +158,10 @@ impl Job {
         store: &dyn RemoteStore,
         change: impl Fn() -> KeyChange<'a> + Send,
     ) -> Result<(), Failure> {
-        let mut signing = self.target.state.fence.first_signing();
+        let mut was_refused = false;
         loop {
             let next = change();
-            if let Some(result) = self.attempt_change(store, next, &mut signing).await? {
+            if let Some(result) = self.attempt_change(store, next, &mut was_refused).await? {
                 return Ok(result?);
             }
         }

@@ -103,11 +103,11 @@ impl<'a> Transfer<'a> {
 
     /// The inner result is the remote's answer.
     async fn put(&self, options: &PutOptions) -> Result<RemoteResult<()>, Failure> {
-        let mut signing = self.job.target.state.fence.first_signing();
+        let mut was_refused = false;
         loop {
             let (body, _permit) = self.body(0..self.wanted.object.bytes).await?;
             if let Some(result) =
-                self.job.attempt_change(self.store, KeyChange::Put(options, body), &mut signing).await?
+                self.job.attempt_change(self.store, KeyChange::Put(options, body), &mut was_refused).await?
             {
                 return Ok(result);
             }
