@@ -95,7 +95,8 @@ impl Publisher {
             }
             let messages = page.messages_of(&round);
             let outcomes = connection.publish(&self.dialer, &messages).await?;
-            if outcomes.iter().any(Result::is_err) {
+            // Kafka takes all events of a key in a round, or none.
+            if outcomes.iter().any(Result::is_err) && self.dialer.broker.kind() != Kind::Kafka {
                 *self.refused_at.lock() = Some(Instant::now());
             }
             page.record(&round, outcomes);
