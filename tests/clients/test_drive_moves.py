@@ -111,6 +111,8 @@ def test_a_move_takes_history_and_comments_along_and_ends_links_and_members(serv
     assert (ana.own.tree(), sorted(ana.own.trash())) == ({}, ["/a.txt", "/plans"])
     assert (browser(ana.user).get(f"{link}/download").status_code, shared.post("/files/list").status_code) == (404, 404)
 
+    assert {event["action"] for event in ana.space.call("activity")["events"]} == {"added"}
+
     def hits():
         return [hit["entry"]["path"] for hit in ana.space.call("search_contents", query="plans")["hits"]]
 

@@ -128,20 +128,22 @@ fn entry_activity(scope: &FeedScope<'_>, entry: EntryId, files_only: bool) -> Re
     let found = found.filter(|found| found.route.contains(scope.folder) && !(files_only && found.record.is_folder()));
     let Some(found) = found else { return Ok(None) };
     let written = found.record.file().map_or(0, |file| file.head.rev);
-    let (action, time_ms, by) =
-        match former_places(scope.view, scope.space, entry)?.pop().filter(|(seq, _)| *seq > written) {
-            None => contents_activity(&found.record),
-            Some((seq, former)) => {
-                let action = match former.place {
-                    FormerPlace::Trash => Action::Restored,
-                    FormerPlace::Folder { parent, name } if parent == found.route.folder() => {
-                        Action::Renamed { from: scope.contained_at(parent, seq)?.then_some(name.name) }
-                    }
-                    FormerPlace::Folder { .. } => Action::Moved,
-                };
-                (action, former.until_ms, None)
-            }
-        };
+    let mut places = former_places(scope.view, scope.space, entry)?;
+    let (action, time_ms, by) = match places.pop().filter(|(seq, _)| *seq > written) {
+        None => contents_activity(&found.record),
+        Some((seq, former)) => {
+            let action = match former.place {
+                // The entry has never had another place, so it was a hidden copy.
+                FormerPlace::Trash if places.is_empty() => Action::Added,
+                FormerPlace::Trash => Action::Restored,
+                FormerPlace::Folder { parent, name } if parent == found.route.folder() => {
+                    Action::Renamed { from: scope.contained_at(parent, seq)?.then_some(name.name) }
+                }
+                FormerPlace::Folder { .. } => Action::Moved,
+            };
+            (action, former.until_ms, None)
+        }
+    };
     Ok(Some(ActivityEvent {
         action,
         time_ms,

@@ -237,10 +237,7 @@ async fn save(
     let rev = is_conditional.then_some(file.head.rev);
     request
         .drive
-        .save_file(
-            &request.actor,
-            SaveFile { from: source.record.id, rev, to: to.clone(), mode, is_move, is_temporary },
-        )
+        .save_file(&request.actor, SaveFile { from: source.record.id, rev, to: to.clone(), mode, is_move })
         .await
 }
 
@@ -275,7 +272,7 @@ async fn replace(
         let from = request.actor.clone();
         let path = to;
         let to = destination.actor.clone();
-        Box::pin(request.drive.copy_across(CrossTreeCopy { from, source, to, path, mode, is_move })).await
+        Box::pin(request.drive.copy_across(CrossTreeCopy { from, source, to, path, mode, is_move, is_temporary })).await
     } else {
         copy_or_move_in_tree(request, &source, to, is_move).await
     };
