@@ -69,7 +69,7 @@ async fn a_moved_object_is_found_again_and_shared_with_its_copy() {
     let list = ListObjects { limit: 10, ..ListObjects::default() };
     let page = store.services.listing.objects(&store.principal, &name, list).await.unwrap();
     assert_eq!(page.objects.iter().map(|(key, _)| key.as_str()).collect::<Vec<_>>(), ["a", "small", "x"]);
-    assert!(store.services.listing.has_key(&name, "x").await.unwrap());
+    assert!(store.services.listing.may_have_key(&name, "x").await.unwrap());
     let counters = store.services.buckets.counters(&store.principal, &name).await.unwrap();
     assert_eq!((counters.objects, counters.bytes), (3, 2 * BYTES + 10));
     let summaries = store.services.buckets.summaries(&store.principal).await.unwrap();
