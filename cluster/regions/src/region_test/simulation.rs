@@ -245,7 +245,7 @@ fn run(seed: u64, scenario: Scenario) -> Result<usize, String> {
 }
 
 #[test]
-fn a_mirror_keeps_the_order_of_writes_through_every_fault() {
+fn whatever_fails_a_mirror_keeps_the_order_of_writes() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("is a number"));
     let all = 1..=number("ONGGI_TEST_SEEDS").unwrap_or(SEEDS);
     for seed in number("ONGGI_TEST_SEED").map_or(all, |seed| seed..=seed) {
