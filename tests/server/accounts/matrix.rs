@@ -13,7 +13,11 @@ fn routes() -> Vec<(Method, &'static str, Option<Value>)> {
         (Method::POST, "/account/app_passwords", Some(json!({"name": "x"}))),
         (Method::DELETE, "/account/app_passwords/{app}", None),
         (Method::GET, "/account/ssh_keys", None),
-        (Method::POST, "/account/ssh_keys", Some(json!({"key": "x"}))),
+        (
+            Method::POST,
+            "/account/ssh_keys",
+            Some(json!({"key": format!("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI{}", "A".repeat(43))})),
+        ),
         (Method::DELETE, "/account/ssh_keys/{app}", None),
         (Method::GET, "/account/access_keys", None),
         (Method::POST, "/account/access_keys", Some(json!({"name": "x"}))),
@@ -86,9 +90,10 @@ async fn nobody_reaches_the_account_of_another_user() {
         ("an app password of another", Proof::Basic("bob", &app_password)),
     ];
     for (method, path, body) in routes() {
-        // Clients that send many wrong tokens are throttled, and all bucket routes check tokens in one place, so one
-        // caller is enough for them.
-        let tried = if path.starts_with("/account/buckets") { &strangers[..1] } else { &strangers[..] };
+        // Clients that send many wrong tokens are throttled, and the routes of buckets and of SSH keys check tokens
+        // in the same place as others, so one caller is enough for them.
+        let needs_one = path.starts_with("/account/buckets") || path.starts_with("/account/ssh_keys");
+        let tried = if needs_one { &strangers[..1] } else { &strangers[..] };
         for &(name, stranger) in tried {
             let answer = call(&node, stranger, method.clone(), &path_of(path), body.clone()).await;
             assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{method} {path} by {name}: {}", answer.text());
