@@ -245,6 +245,12 @@ def test_an_import_from_directories_reads_the_tiers(tmp_path, tier):
         assert contents(server.endpoint.boto3(), "jars") == served
         assert {request.method for request in tier.proxy.requests} == {"GET"}
 
+        # The ETag of a multipart object may differ for other reasons, but not on a tier.
+        [name] = [name for name, size in tier.objects(of_onggi=False).items() if size == 6 * MIB]
+        tier.store.boto3().put_object(Bucket=tier.bucket, Key=name, Body=payload(6 * MIB, 9))
+        other = start_onggi(stack, tmp_path / "other")
+        assert take_over(other, [disk])["failed"] == 1
+
 
 def test_mc_manages_tiers_and_transitions_and_restores(tmp_path, tier):
     with MinioStart(tmp_path, ONGGI_REMOTES_ALLOWED_NETWORKS="127.0.0.0/8") as start:

@@ -96,6 +96,13 @@ impl SourceVersion<'_> {
         Some(self.object().ok()?.parts().collect())
     }
 
+    /// Fails if the version lies on a tier of MinIO, and is damaged there. Reading it twice would not show that.
+    pub async fn verify_on_tier(&self) -> Result<()> {
+        let Some(verification) = self.object().ok().and_then(Object::verification) else { return Ok(()) };
+        spawn_blocking(move || verification.run()).await??;
+        Ok(())
+    }
+
     pub async fn head(&self) -> Result<HeaderMap> {
         let Source::Store(store) = self.from else { return object_headers(self.object()?) };
         match store.headers(self.read(Method::HEAD).header("x-amz-checksum-mode", "ENABLED")).await {

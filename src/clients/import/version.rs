@@ -236,6 +236,7 @@ impl Version<'_> {
         if !verified.as_ref().is_err_and(needs_fallback) {
             return verified;
         }
+        self.original().verify_on_tier().await?;
         let bytes = self.entry.bytes;
         let step = RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX));
         let is_in_directory = known_parts.is_some();
