@@ -211,12 +211,19 @@ def test_mentions_notify_and_are_listed_while_they_may_be_read(office, tmp_path)
     call(office, kim, "/files/move", **{"from": "/plans/b.txt", "to": "/b.txt"})
     assert mentions(ben) == []
 
+    call(office, kim, "/files/star", root, path="/a.txt", starred=True)
+    other = create_space(office, "archive", kim, ben="viewer")
+    call(office, kim, "/files/copy", root, **{"from": "/a.txt", "to": "/copy.txt"})
+    call(office, kim, "/files/move", root, to_root=other, **{"from": "/a.txt", "to": "/moved.txt"})
+    assert [mentions(ben), mentions(jiwoo)] == [[both], []], "mentions follow their file to another space"
+    assert [one["entry"]["path"] for one in call(office, kim, "/shared/starred")["items"]] == ["/moved.txt"]
+
     for number in range(22):
         office.admin("user", "create", f"zed{number:02}")
     office.admin("team", "create", "last")
     office.admin("team", "add", "last", "zed21")
     office.admin("space", "add", "talk", "last", "--team")
-    assert call(office, kim, "/files/comments/suggest", root, path="/a.txt", query="ZE")["users"] == ["zed21"]
+    assert call(office, kim, "/files/comments/suggest", root, path="/copy.txt", query="ZE")["users"] == ["zed21"]
 
 
 def test_people_sign_in_and_share_by_address(office):

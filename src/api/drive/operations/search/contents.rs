@@ -1,5 +1,6 @@
 //! `/files/search_contents`: finds files by the words in them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
@@ -12,6 +13,7 @@ use onggi_services::drive::name::{QUERY, QUERY_WORDS};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::annotations::Annotations;
 use crate::entry_json::EntryJson;
 use crate::error::{DriveError, Result};
 use crate::operations::search::{Kind, condition, time};
@@ -92,9 +94,9 @@ pub async fn search_contents(
         waits_for_context: arguments.wait_for_context,
     };
     let found = contents.search(api.services(), &actor, search_request).await?;
-    let hits = found.hits.into_iter().map(HitJson::from).collect();
+    let hits = hits_json(&api, found.hits).await?;
     let cursor = found.next.map(Rank::text);
-    let partly_searched = found.partly_searched.into_iter().map(HitJson::from).collect();
+    let partly_searched = hits_json(&api, found.partly_searched).await?;
     Ok(Json(FoundContents { hits, has_more: cursor.is_some(), cursor, partly_searched, indexing: found.is_indexing }))
 }
 
@@ -106,8 +108,20 @@ pub(super) fn content_search(api: &DriveApi) -> Result<&ContentSearch> {
     })
 }
 
-impl From<Hit> for HitJson {
-    fn from(Hit { actor, entry, context }: Hit) -> Self {
-        Self { entry: EntryJson::new(&actor, &entry), root: request::root_of(&actor), context }
+/// Returns the hits with their authors and comment counts, which are read once for each drive.
+async fn hits_json(api: &DriveApi, hits: Vec<Hit>) -> Result<Vec<HitJson>> {
+    let mut by_owner = BTreeMap::new();
+    for hit in &hits {
+        by_owner.entry(hit.actor.principal.user).or_insert_with(|| (&hit.actor, Vec::new())).1.push(&hit.entry);
     }
+    let mut annotations = BTreeMap::new();
+    for (owner, (actor, entries)) in by_owner {
+        annotations.insert(owner, Annotations::read(api, actor, entries).await?);
+    }
+    let hit_json = |Hit { actor, entry, context }| HitJson {
+        entry: annotations[&actor.principal.user].entry_json(&actor, &entry),
+        root: request::root_of(&actor),
+        context,
+    };
+    Ok(hits.into_iter().map(hit_json).collect())
 }
