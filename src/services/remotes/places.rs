@@ -22,6 +22,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::OnFailure;
 use super::trial::{TEST_KEY_PREFIX, delete_test_object};
 use crate::error::{Error, Result};
 use crate::fresh;
@@ -135,7 +136,7 @@ impl Places {
     pub(crate) fn check<'a>(&'a self, record: &'a RemoteRecord, role: Role) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             self.check_route(record, role).await?;
-            self.check_overlap(record, role).await
+            self.check_overlap(record, role, OnFailure::Refuse).await
         })
     }
 
@@ -219,7 +220,8 @@ impl Places {
         Ok(join_all(probes).await.contains(&true))
     }
 
-    async fn check_overlap(&self, record: &RemoteRecord, role: Role) -> Result<()> {
+    /// `on_failure` says what a remote means that does not answer.
+    pub(crate) async fn check_overlap(&self, record: &RemoteRecord, role: Role, on_failure: OnFailure) -> Result<()> {
         let own = record.clone();
         let read = self.metadata.read_system(move |view| {
             let mut rivals = Vec::new();
@@ -254,7 +256,9 @@ impl Places {
                 }
                 // A read-only mirror overwrites nothing. Another name of a bucket is too rare to wait for a remote.
                 Err(error)
-                    if error.kind != RemoteErrorKind::ReadOnly && other.settings.bucket == record.settings.bucket =>
+                    if on_failure == OnFailure::Refuse
+                        && error.kind != RemoteErrorKind::ReadOnly
+                        && other.settings.bucket == record.settings.bucket =>
                 {
                     return Err(conflict(format!(
                         "cannot tell whether the remote is in the same place as the remote {name}, which is {used_by}: {error}"

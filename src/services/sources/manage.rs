@@ -160,9 +160,10 @@ impl SourceService {
         on_failure: OnFailure,
     ) -> Result<BucketSource> {
         if on_failure == OnFailure::Refuse {
-            self.places.check(remote, Role::Source(home)).await?;
+            self.places.check_route(remote, Role::Source(home)).await?;
             self.test_reading(remote).await?;
         }
+        self.places.check_overlap(remote, Role::Source(home), on_failure).await?;
         let remote = remote.id;
         let proposed = BucketSource { id: SourceId(fresh::random()), remote, is_complete: false, ignores_etags: false };
         if let Some(earlier) = self.job(home).await?.filter(|job| job.progress.phase == SourcePhase::Ending) {
