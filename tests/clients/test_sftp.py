@@ -124,6 +124,15 @@ def test_openssh_resumes_in_both_directions(place, tmp_path):
     assert (tmp_path / "part").read_bytes() == data == place.read("big")
 
 
+def test_a_download_with_many_requests_in_flight_does_not_stall(tops, tmp_path):
+    """The client adjusts its window many times while its requests wait."""
+    login, data = tops["drive"][0], payload(96 * MIB)
+    (tmp_path / "file").write_bytes(data)
+    login.batch(f"put {tmp_path}/file /eager")
+    login.run("sftp", "-R", "512", *login.options(), login.remote("/eager"), tmp_path / "back")
+    assert (tmp_path / "back").read_bytes() == data
+
+
 def test_scp_overwrites_with_shorter_and_longer_files(place, tmp_path):
     login, file = place.login, tmp_path / "file"
     for size in (MIB, 100, 3 * MIB, MIB + 1, 0):

@@ -10,7 +10,7 @@ use onggi_services::Secret;
 use onggi_tasks::spawn;
 use russh::keys::{HashAlg, PublicKey};
 use russh::server::{Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey};
-use russh::{Channel, ChannelId, Error, MethodKind, MethodSet, Pty};
+use russh::{Channel, ChannelId, Error, MethodKind, MethodSet, Pty, Sig};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -20,6 +20,11 @@ use crate::session;
 
 /// The most sessions of a connection, including those that still work on their last requests.
 pub const SESSIONS_MAX: usize = 4;
+/// The most bytes in the requests of a channel for a program, a terminal or variables. russh keeps a copy of each request
+/// in the channel's queue.
+const REQUEST_BYTES_MAX: usize = 64 << 10;
+/// What such a request counts beside its texts.
+const REQUEST_OVERHEAD_BYTES: usize = 256;
 
 pub struct Connection {
     gateway: Arc<dyn Gateway>,
@@ -28,6 +33,7 @@ pub struct Connection {
     unused: HashMap<ChannelId, Channel<Msg>>,
     /// Dropping a guard tells the session that its channel has ended.
     sessions: HashMap<ChannelId, DropGuard>,
+    request_bytes: HashMap<ChannelId, usize>,
     permits: Arc<Semaphore>,
 }
 
@@ -46,7 +52,14 @@ fn fingerprint(key: &PublicKey) -> Option<[u8; 32]> {
 impl Connection {
     pub fn new(gateway: Arc<dyn Gateway>) -> Self {
         let permits = Arc::new(Semaphore::new(SESSIONS_MAX));
-        Self { gateway, client: None, unused: HashMap::new(), sessions: HashMap::new(), permits }
+        Self {
+            gateway,
+            client: None,
+            unused: HashMap::new(),
+            sessions: HashMap::new(),
+            request_bytes: HashMap::new(),
+            permits,
+        }
     }
 
     async fn sign_in(&mut self, user: &str, proof: Proof) -> Result<Auth, Error> {
@@ -61,10 +74,23 @@ impl Connection {
         }
     }
 
+    fn count_request(&mut self, channel: ChannelId, bytes: usize) -> Result<(), Error> {
+        if !self.unused.contains_key(&channel) && !self.sessions.contains_key(&channel) {
+            return Ok(());
+        }
+        let total = self.request_bytes.entry(channel).or_default();
+        *total += bytes + REQUEST_OVERHEAD_BYTES;
+        if *total <= REQUEST_BYTES_MAX { Ok(()) } else { Err(Error::Disconnect) }
+    }
+
     /// Refuses a request to run something other than SFTP. Some clients wait for the end of the channel even then.
     fn refuse_program(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), Error> {
         session.channel_failure(channel)?;
-        if self.unused.remove(&channel).is_some() { session.close(channel) } else { Ok(()) }
+        if self.unused.remove(&channel).is_none() {
+            return Ok(());
+        }
+        self.request_bytes.remove(&channel);
+        session.close(channel)
     }
 }
 
@@ -101,6 +127,7 @@ impl Handler for Connection {
     }
 
     async fn subsystem_request(&mut self, id: ChannelId, name: &str, session: &mut Session) -> Result<(), Error> {
+        self.count_request(id, name.len())?;
         let permit = self.permits.clone().try_acquire_owned();
         let ("sftp", Some(client), Ok(permit)) = (name, self.client.clone(), permit) else {
             return self.refuse_program(id, session);
@@ -119,6 +146,7 @@ impl Handler for Connection {
     async fn channel_close(&mut self, channel: ChannelId, _session: &mut Session) -> Result<(), Error> {
         self.unused.remove(&channel);
         self.sessions.remove(&channel);
+        self.request_bytes.remove(&channel);
         Ok(())
     }
 
@@ -126,25 +154,38 @@ impl Handler for Connection {
         self.refuse_program(channel, session)
     }
 
-    async fn exec_request(&mut self, channel: ChannelId, _command: &[u8], session: &mut Session) -> Result<(), Error> {
+    async fn exec_request(&mut self, channel: ChannelId, command: &[u8], session: &mut Session) -> Result<(), Error> {
+        self.count_request(channel, command.len())?;
         self.refuse_program(channel, session)
     }
 
-    async fn env_request(&mut self, channel: ChannelId, _: &str, _: &str, session: &mut Session) -> Result<(), Error> {
+    async fn env_request(
+        &mut self,
+        channel: ChannelId,
+        name: &str,
+        value: &str,
+        session: &mut Session,
+    ) -> Result<(), Error> {
+        self.count_request(channel, name.len() + value.len())?;
         session.channel_failure(channel)
+    }
+
+    async fn signal(&mut self, channel: ChannelId, signal: Sig, _session: &mut Session) -> Result<(), Error> {
+        self.count_request(channel, if let Sig::Custom(name) = signal { name.len() } else { 0 })
     }
 
     async fn pty_request(
         &mut self,
         channel: ChannelId,
-        _terminal: &str,
+        terminal: &str,
         _columns: u32,
         _rows: u32,
         _width: u32,
         _height: u32,
-        _modes: &[(Pty, u32)],
+        modes: &[(Pty, u32)],
         session: &mut Session,
     ) -> Result<(), Error> {
+        self.count_request(channel, terminal.len() + size_of_val(modes))?;
         session.channel_failure(channel)
     }
 
@@ -152,11 +193,12 @@ impl Handler for Connection {
         &mut self,
         channel: ChannelId,
         _is_single: bool,
-        _protocol: &str,
-        _cookie: &str,
+        protocol: &str,
+        cookie: &str,
         _screen: u32,
         session: &mut Session,
     ) -> Result<(), Error> {
+        self.count_request(channel, protocol.len() + cookie.len())?;
         session.channel_failure(channel)
     }
 }
