@@ -69,7 +69,7 @@ impl Call<'_> {
         own.extend(changed.clone());
         let after = operator.trial.run(&operator.inherited, &own, operator.check.get().copied());
         let after = after.map_err(|error| config_error(format!("{error:#}")))?;
-        let mut warnings = after.warnings;
+        let mut warnings = after.warnings.clone();
         warnings.retain(|warning| !before.warnings.contains(warning));
         let is_unused_provider = |warning: &&String| {
             warning.starts_with("MINIO_IDENTITY_") && warning.contains("is ignored") && !warning.contains("SKIP_VERIFY")
