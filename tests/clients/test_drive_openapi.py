@@ -160,6 +160,7 @@ def test_buckets(api):
     ask("post", "", json={"name": "of-carla", "versioning": True})
     page = {"token": None, "cookies": opened.cookies, "headers": csrf}
     assert "of-carla" in [bucket["name"] for bucket in api.ask("get", "/account/usage", **page).json()["buckets"]]
+    assert api.ask("post", "/account/encoding", data="氏名,請求金額".encode("cp932"), **page).json() == {"encoding": "Shift_JIS"}
     assert "<UserName>app<" in api.ask("post", "/account/iam", data={"Action": "CreateUser", "UserName": "app"}, **page).text
     assert "of-carla" in [bucket["name"] for bucket in ask("get", "").json()["buckets"]]
     assert ask("get", "/{bucket}/settings/{setting}", into={"setting": "lifecycle"}).status_code == 404
@@ -270,7 +271,6 @@ def test_entries(api):
     assert api.ask("get", "/files/thumbnail", params={"path": "/entries/dot.png", "size": "large"}).status_code == 200
     assert api.ask("get", "/files/thumbnail", params={"path": "/entries/a.txt"}).status_code == 409
     assert api.ask("get", "/files/text", params={"path": "/entries/dot.png"}).json()["format"] == "binary"
-    assert api.ask("post", "/files/encoding", data="氏名,請求金額".encode("cp932")).json() == {"encoding": "Shift_JIS"}
     api.ask("post", "/files/star", json={"id": stored["id"], "starred": True})
     assert api.ask("post", "/files/list_starred", json={}).json()["entries"][0]["id"] == stored["id"]
     api.covers("entries")

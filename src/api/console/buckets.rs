@@ -30,6 +30,7 @@ use onggi_cluster::metadata::usage::DAYS;
 use onggi_drive::DriveApi;
 use onggi_drive::entry_json::Done;
 use onggi_drive::error::DriveError;
+use onggi_drive::operations::search::encoding::{self, TextEncoding};
 use onggi_drive::request::{self, Document};
 use onggi_drive::text_form;
 use onggi_formats::percent::segment;
@@ -81,6 +82,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<BucketApi>> {
         routes!(delete),
         routes!(usage),
         routes!(iam),
+        routes!(text_encoding),
         routes!(setting, set, unset),
         routes!(rights::rights),
         routes!(objects::list),
@@ -372,6 +374,18 @@ pub async fn usage(State(api): State<BucketApi>, user: PageUser) -> Result<Json<
 pub async fn iam(State(api): State<BucketApi>, user: PageUser, body: Body) -> Result<Response> {
     let form = request::document(body).await?;
     Ok(api.s3.call_iam_for(&user.principal, &form, &user.info).await.map(Body::new))
+}
+
+/// Guess the encoding of a text
+///
+/// The body is the beginning of the text, up to 1 MiB.
+#[utoipa::path(
+    post, path = "/account/encoding", tag = "buckets", security(("console" = [], "csrf" = [])),
+    request_body(content(("application/octet-stream"))),
+    responses((status = 200, description = "The encoding in which the search reads the text.", body = TextEncoding)),
+)]
+pub async fn text_encoding(_: ObjectUser, body: Body) -> Result<Json<TextEncoding>> {
+    Ok(encoding::guess(body).await?)
 }
 
 #[derive(Deserialize, ToSchema)]

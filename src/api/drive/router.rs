@@ -208,7 +208,6 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(search::search),
         routes!(search::contents::search_contents),
         routes!(search::text::file_text),
-        routes!(search::encoding::text_encoding),
         routes!(activity::activity),
         routes!(activity::star),
         routes!(activity::list_starred),

@@ -13,7 +13,7 @@ use crate::node::{ACCESS_KEY, Node, SECRET_KEY, onggi};
 const ADMIN_API: &str = include_str!("../../../docs/reference/admin-openapi.json");
 
 /// The only operations that accept the session of a MinIO user.
-const OPEN_TO_USERS: [&str; 12] = [
+const OPEN_TO_USERS: [&str; 13] = [
     "show_console",
     "close_console",
     "list_buckets",
@@ -26,6 +26,7 @@ const OPEN_TO_USERS: [&str; 12] = [
     "upload_object",
     "resume_object",
     "cancel_object",
+    "text_encoding",
 ];
 
 struct Store {
@@ -184,7 +185,7 @@ async fn every_other_route_refuses_a_minio_user() {
     for api in [get(node, Proof::None, "/docs/openapi.json").await.ok(), serde_json::from_str(ADMIN_API).unwrap()] {
         for (path, methods) in api["paths"].as_object().unwrap() {
             for (method, operation) in methods.as_object().unwrap() {
-                let is_for_users = path.starts_with("/account/buckets") || path == "/console/session";
+                let is_for_users = path.starts_with("/account/") || path == "/console/session";
                 let is_for_users = is_for_users && OPEN_TO_USERS.iter().any(|id| operation["operationId"] == *id);
                 let ways = operation.get("security").unwrap_or(&api["security"]).as_array().unwrap();
                 if is_for_users || ways.iter().any(|way| way.as_object().unwrap().is_empty()) {

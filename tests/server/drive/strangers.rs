@@ -18,10 +18,9 @@ const GOOGLE: &str = include_str!("../../../src/api/drive/compat/google.rs");
 /// The routes that need no token, because their responses are public or because the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// The operations that cannot refer to anything of another user.
-const SELF_ONLY_OPERATIONS: [(Method, &str); 11] = [
+const SELF_ONLY_OPERATIONS: [(Method, &str); 10] = [
     (Method::GET, "/account"),
     (Method::POST, "/files/create_folder"),
-    (Method::POST, "/files/encoding"),
     (Method::POST, "/files/list_copies"),
     (Method::POST, "/files/list_starred"),
     (Method::POST, "/files/list_trash"),

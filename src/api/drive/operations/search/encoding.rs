@@ -1,5 +1,5 @@
-//! `/files/encoding` and `/s/TOKEN/encoding`: guess the encoding of a text as the search does, so that every preview
-//! shows the same letters. The caller sends bytes that it has downloaded, so no link counts a further download.
+//! Guesses the encoding of a text as the search does, so that every preview of the web page shows the same letters.
+//! The caller sends bytes that it has downloaded, so no link counts a further download.
 
 use axum::Json;
 use axum::body::Body;
@@ -9,23 +9,12 @@ use utoipa::ToSchema;
 
 use crate::error::Result;
 use crate::operations::share::AuthorizedLink;
-use crate::request::{self, OwnDrive};
+use crate::request;
 
 #[derive(Serialize, ToSchema)]
 pub struct TextEncoding {
     /// Its name in browsers, such as `Shift_JIS`. Unless it is Unicode, it is a guess.
     encoding: String,
-}
-
-/// Guess the encoding of a text
-///
-/// The body is the beginning of the text, up to 1 MiB.
-#[utoipa::path(
-    post, path = "/files/encoding", tag = "entries", request_body(content(("application/octet-stream"))),
-    responses((status = 200, description = "The encoding in which the search reads the text.", body = TextEncoding)),
-)]
-pub async fn text_encoding(_: OwnDrive, body: Body) -> Result<Json<TextEncoding>> {
-    guess(body).await
 }
 
 /// Guess the encoding of a shared text
@@ -40,7 +29,7 @@ pub async fn shared_text_encoding(_: AuthorizedLink, body: Body) -> Result<Json<
     guess(body).await
 }
 
-async fn guess(body: Body) -> Result<Json<TextEncoding>> {
+pub async fn guess(body: Body) -> Result<Json<TextEncoding>> {
     let encoding = guess_encoding(request::document(body).await?).await?;
     Ok(Json(TextEncoding { encoding: encoding.to_owned() }))
 }

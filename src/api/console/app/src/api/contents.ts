@@ -29,8 +29,8 @@ export type Detect = (content: Uint8Array<ArrayBuffer>) => Promise<string>
 export const detector =
   (token?: string): Detect =>
   async (content) => {
-    const address = token ? `/s/${encodeURIComponent(token)}/encoding` : '/files/encoding'
-    return (JSON.parse(await exchange('POST', address, new Blob([content]))) as Answer<'POST', '/files/encoding'>).encoding
+    const address = token ? `/s/${encodeURIComponent(token)}/encoding` : '/account/encoding'
+    return (JSON.parse(await exchange('POST', address, new Blob([content]))) as Answer<'POST', '/account/encoding'>).encoding
   }
 
 export type FileText = Schema['FileText']
