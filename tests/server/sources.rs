@@ -185,6 +185,7 @@ async fn objects_are_served_from_the_source_and_kept() {
     assert_eq!(new.status(Method::GET, "/nowhere").await, StatusCode::NOT_FOUND);
     assert_eq!(old.list(None, 100).await, ["copied", "kiln", "large", "renamed", "unread"]);
 
+    let address = old.node.s3.clone();
     old.node.kill();
     assert_eq!(new.get("kiln").await, b"glaze");
     assert_eq!([new.get("copy").await, new.get("moved").await], [&b"copied"[..], b"renamed"]);
@@ -195,7 +196,7 @@ async fn objects_are_served_from_the_source_and_kept() {
         assert_eq!(new.status(method, path).await, StatusCode::SERVICE_UNAVAILABLE, "{path}");
     }
     let refused = String::from_utf8(s3(&new.node, Method::GET, "/jars/unread", b"").await.body().to_vec()).unwrap();
-    assert!(refused.contains("the remote old,") && !refused.contains(&old.node.s3), "{refused}");
+    assert!(refused.contains("the remote old,") && !refused.contains(&address), "{refused}");
     new.put("written", b"here").await;
     new.delete("unread").await;
     assert_eq!(new.status(Method::GET, "/unread").await, StatusCode::NOT_FOUND);
