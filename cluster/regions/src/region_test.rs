@@ -75,6 +75,10 @@ impl Region {
         let options = ClusterOptions { range_entries_max: 0, ..ClusterOptions::default() };
         let cluster = Cluster::start(options, engine.open().await).await.expect("the cluster starts");
         initialize(&cluster).await;
+        Self::with_buckets(cluster, engine).await
+    }
+
+    async fn with_buckets(cluster: Cluster, engine: TestEngine) -> Self {
         let region = Self { cluster, stop: CancellationToken::new(), _engine: engine };
         for (name, bucket) in [("b", BUCKET), ("c", BucketId(2))] {
             region.change(OwnerChange::create_bucket(name.to_owned(), String::new())).await;

@@ -39,7 +39,10 @@ type Objects = BTreeMap<String, (String, Option<String>, Pairs)>;
 impl Mirrored {
     /// Returns a bucket to which a remote is assigned. It has no rule yet, and nothing sends.
     async fn new(bucket: BucketId, seed: u64) -> Self {
-        let region = Region::new().await;
+        Self::in_region(Region::new().await, bucket, seed).await
+    }
+
+    async fn in_region(region: Region, bucket: BucketId, seed: u64) -> Self {
         let metadata = region.cluster.metadata();
         until("the level is not raised", async || metadata.level() >= SystemChange::MIRRORS_LEVEL).await;
         region.change(OwnerChange::create_bucket("plain".to_owned(), String::new())).await;

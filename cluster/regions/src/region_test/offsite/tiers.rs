@@ -1,8 +1,15 @@
 //! Tests that the versions in a tier that is down hold up no others, on their way to a region and to a mirror.
 
+use onggi_cluster::id::{ClusterId, NodeId};
+use onggi_cluster::peer::AddressBook;
+use onggi_cluster::peer::memory::{Network, NetworkOptions};
 use onggi_cluster::remote::memory::{Faults, MemoryRemote, add_remote};
 use onggi_cluster::remote::{RemoteConnector, RemoteRecord, RemoteResult, RemoteStore};
+use onggi_cluster::testing::new_node;
+use onggi_cluster::{ClusterNetwork, MembershipOptions, SpreadBuckets};
+use onggi_metadata::membership::AuthorityRecord;
 use onggi_metadata::notification::EventKind;
+use onggi_metadata::secret_box::MasterKey;
 use onggi_metadata::storage_class::StorageClass;
 use onggi_metadata::tier::{TierChange, TierLocation};
 
@@ -10,6 +17,7 @@ use super::Mirrored;
 use crate::region_test::rollback::until;
 use crate::region_test::*;
 
+const CLUSTER: ClusterId = [7; 16];
 const COLD: StorageClass = StorageClass::GLACIER;
 
 struct TierAndMirror {
@@ -23,13 +31,41 @@ impl RemoteConnector for TierAndMirror {
     }
 }
 
+/// Only the member of a cluster knows tiers.
+async fn start_member() -> Region {
+    let engine = TestEngine::new();
+    let options = ClusterOptions {
+        groups: 1,
+        spread_buckets: SpreadBuckets::Never,
+        range_entries_max: 0,
+        ..ClusterOptions::default()
+    };
+    let network = Network::new(NetworkOptions::default());
+    let network = ClusterNetwork {
+        peers: network.peers(NodeId::FOUNDER),
+        addresses: AddressBook::new(BTreeMap::new()),
+        serve: Box::new(move |handlers| {
+            network.serve(NodeId::FOUNDER, handlers);
+            Ok(())
+        }),
+    };
+    let master_key = MasterKey([7; 32]).into();
+    let membership = MembershipOptions { cluster: CLUSTER, master_key, founder: true, announcement: None };
+    let cluster = Cluster::start_member(options, engine.open().await, network, membership).await.expect("starts");
+    initialize(&cluster).await;
+    let authority = AuthorityRecord { certificate: "unused".into(), sealed_key: "unused".into() };
+    let membership = cluster.membership().expect("is a member");
+    membership.bootstrap(new_node(NodeId::FOUNDER), &authority).await.expect("founds");
+    Region::with_buckets(cluster, engine).await
+}
+
 async fn add_tier(mirrored: &Mirrored) -> MemoryRemote {
     let metadata = mirrored.region.cluster.metadata();
     let tier = MemoryRemote::new(1);
     let remote = add_remote(&metadata, "tier", &tier).await;
     let connector = TierAndMirror { tier: tier.clone(), mirror: mirrored.remote.clone() };
     metadata.remotes().clients().set_connector(Arc::new(connector));
-    let set = TierChange::SetTier { class: COLD, location: TierLocation::Remote { remote, cluster: [7; 16] } };
+    let set = TierChange::SetTier { class: COLD, location: TierLocation::Remote { remote, cluster: CLUSTER } };
     assert_eq!(metadata.commit(Change::System(SystemChange::ChangeTier(set))).await.expect("commits"), Outcome::Done);
     until("the tier is not known", async || mirrored.region.cluster.data().is_remote_class(COLD)).await;
     tier
@@ -46,7 +82,7 @@ async fn put_cold(region: &Region, key: &str, bytes: usize) {
 }
 
 async fn others_arrive(faults: Faults) {
-    let mirrored = Mirrored::new(BUCKET, 0).await;
+    let mirrored = Mirrored::in_region(start_member().await, BUCKET, 0).await;
     let here = &mirrored.region;
     let there = Region::new().await;
     let tier = add_tier(&mirrored).await;
