@@ -275,7 +275,7 @@ def test_a_clock_that_jumps_forward_moves_and_deletes_nothing_early(new_tier, ot
     wait_until("all three are due", lambda: local_bytes() == 0 and len(set(before) - set(there.list_keys())) == 2)
 
 
-def test_a_full_disk_pauses_a_drain_and_a_restore_and_loses_nothing(new_tier, small_disk):  # noqa: F811
+def test_a_full_disk_pauses_a_drain_and_a_restore_and_loses_nothing(small_disk, new_tier):  # noqa: F811
     tier = new_tier("minio", "storage.reserve_bytes=512MiB", folder=small_disk)
     server, there = tier.server, tier.remote.place
     here = Place.create(server.endpoint)

@@ -520,8 +520,11 @@ async fn a_tier_is_removed_only_when_it_is_empty_and_its_remote_only_then() {
     let refused = store.change(TierChange::RemoveTier { class: COLD, epoch: 1 }).await;
     assert_eq!(refused, Outcome::Refused(Refusal::StaleTier));
 
+    // Without a delay, the copy could end within its first poll.
+    store.remote.set_faults(Faults { delay_max: Duration::from_millis(50), ..Faults::default() });
     let mut overtaken = data.copy_to_class(owner(), &original.content, original.bytes, COLD);
     assert!(futures::poll!(&mut overtaken).is_pending());
+    store.remote.set_faults(Faults::default());
     store.change(TierChange::DrainTier { class: COLD }).await;
     assert_eq!(overtaken.await.err().unwrap().kind(), ErrorKind::Unavailable);
     until("the object is back", async || !data.is_remote(&store.content("cold").await.content)).await;

@@ -33,7 +33,8 @@ impl Fault {
 
 /// Returns the message with which a calm run with a tier fails.
 fn failure_with(fault: Fault) -> String {
-    const SEED: u64 = 4;
+    // All nodes of this seed begin with the newest release. Without a crash, an older one would never be upgraded.
+    const SEED: u64 = 12;
     let allowed = AllowedFaults { ranges: true, ..AllowedFaults::NOTHING };
     let scenario = Scenario {
         allowed,
