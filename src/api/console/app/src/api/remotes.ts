@@ -35,4 +35,5 @@ export const outboxes = async () => (await call<AdminSchema['Outboxes']>('GET', 
 export const sources = () => call<Source[]>('GET', '/admin/v1/sources')
 /** Also pauses or resumes the copy from the source that the bucket has. */
 export const setSource = (bucket: string, wish: AdminSchema['SetSource']) => call('PUT', source(bucket), wish)
-export const endSource = (bucket: string, isForced: boolean) => call('DELETE', `${source(bucket)}${isForced ? '?force=true' : ''}`)
+/** Without `losing`, the server first looks for late writes, which may go on after its answer. */
+export const endSource = (bucket: string, losing?: 'force' | 'lose_late_writes') => call('DELETE', `${source(bucket)}${losing ? `?${losing}=true` : ''}`)
