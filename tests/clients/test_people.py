@@ -31,6 +31,14 @@ def call(office, user, route, root=None, /, **body):
     return answer.json()
 
 
+def shared_folders(office, user):
+    return office.api.ask("post", "/shared/list", token=user.token).json()["folders"]
+
+
+def refusal(answer):
+    return answer.status_code, answer.json().get("error", {}).get("reason")
+
+
 def put(user, path, root=None, data=b"text"):
     params = {"path": path, "root": root, "mode": "overwrite"}
     return browser(user).post(f"{user.url}/files/upload", params=params, data=data, headers=user.headers, timeout=60)
@@ -72,7 +80,7 @@ def test_a_rename_changes_only_what_people_see(office, tmp_path):
 
     assert [ask(office, user, "/shared/rename", at, title="Mine").status_code for user, at in [(ed, root), (ed, None)]] == [403, 403]
     assert "Sales Team" in drive("--in", "market", "rename-space", " Sales  Team")
-    [listed] = call(office, ed, "/shared/list")["folders"]
+    [listed] = shared_folders(office, ed)
     assert (listed["root"], listed["name"], listed["title"]) == (root, "market", "Sales Team")
     assert mia.ask("PROPFIND", "/Shared with me", Depth="infinity").text == listing
     assert s3_of(BINARY, office.server, "ed").get_object(Bucket="market--drive", Key="a.txt")["Body"].read() == b"one"
@@ -87,7 +95,7 @@ def test_a_rename_changes_only_what_people_see(office, tmp_path):
     assert mia.status("PUT", "/Shared with me/영업 1팀/b.txt", b"two") == 201
     for title, reason in [("SALES TEAM", "user_or_space_exists"), ("Market", "user_or_space_exists"), ("Ed", "user_or_space_exists"),
                           (" ", "invalid_space_name"), ("a/b", "space_name_not_folder_name")]:  # fmt: skip
-        assert ask(office, mia.user, "/shared/rename", other, title=title).json()["reason"] == reason
+        assert refusal(ask(office, mia.user, "/shared/rename", other, title=title))[1] == reason
     for name, why in [("sales team", "already"), ("market (shared)", "WebDAV")]:
         assert why in office.refusal("space", "create", name)
     renamed = office.admin("space", "rename", "Sales Team", "R&D")
@@ -103,9 +111,8 @@ def test_a_space_keeps_a_manager(office):
     office.admin("team", "create", "chairs")
     office.admin("space", "add", "board", "chairs", "--team", "--role", "manager")
 
-    def is_refused(user, route, at=root, **body):
-        answer = ask(office, user, route, at, **body)
-        return (answer.status_code, answer.json().get("reason")) == (409, "last_manager")
+    def is_refused(manager, route, **body):
+        return refusal(ask(office, manager, route, root, **body)) == (409, "last_manager")
 
     def leave(user):
         return office.post(user, "/shared/leave", root=root).status_code
@@ -131,7 +138,7 @@ def test_stars_and_recent_files_are_each_persons_own(office):
         put(user, path, at).raise_for_status()
     for path in ("/desk/open", "/desk/open/b.txt"):
         call(office, sam, "/members/set", path=path, user="sue")
-    shared = next(one["root"] for one in call(office, sue, "/shared/list")["folders"] if one["name"] == "open")
+    shared = next(one["root"] for one in shared_folders(office, sue) if one["name"] == "open")
 
     def listed(user, route):
         return [(one["root"], one["place"], one["entry"]["path"]) for one in call(office, user, route)["items"]]
@@ -254,7 +261,7 @@ def test_people_sign_in_and_share_by_address(office):
 
     office.admin("mail", "address", "twin", "eva@xn--bcher-kva.example")
     assert sign_in(office, "eva@bücher.example") == wrong
-    assert ask(office, own, "/members/set", path="/letters", user="eva@bücher.example").json()["reason"] == "ambiguous_mail_address"
+    assert refusal(ask(office, own, "/members/set", path="/letters", user="eva@bücher.example")) == (400, "ambiguous_mail_address")
     office.admin("user", "disable", "twin")
     assert sign_in(office, "eva@bücher.example")[0] == 200
 
