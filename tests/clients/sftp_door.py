@@ -51,7 +51,7 @@ class Login:
     def ssh(self):
         with paramiko.SSHClient() as client:
             client.load_host_keys(str(self.door.known_hosts))
-            proof = {"key_filename": str(self.key_file)} if self.key_file else {"password": self.password}
+            proof = {"pkey": paramiko.PKey.from_path(self.key_file)} if self.key_file else {"password": self.password}
             client.connect(HOST, self.door.port, self.user, allow_agent=False, look_for_keys=False, timeout=60, **proof)
             yield client
 

@@ -187,10 +187,10 @@ impl Fields {
         if bytes <= self.0.len() { Ok(self.0.split_to(bytes)) } else { Err(too_short()) }
     }
 
-    /// Reads a string that must end the packet, because it keeps the whole packet in memory.
+    /// Reads a string that may stay in memory. It is copied if the packet is padded, as the last write of rclone is.
     fn last_string(&mut self) -> Result<Bytes> {
         let string = self.string()?;
-        if self.0.is_empty() { Ok(string) } else { Err(Failure::bad_message("the packet is too long")) }
+        Ok(if self.0.is_empty() { string } else { Bytes::copy_from_slice(&string) })
     }
 
     fn path(&mut self) -> Result<Path> {
@@ -336,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_that_is_cut_or_padded_is_refused_under_its_id() {
+    fn a_cut_packet_is_refused_under_its_id_and_padding_is_ignored() {
         let mut packet = Vec::new();
         write_packet(&mut packet, WRITE, 7, |out| {
             put_string(out, 1_u64.to_be_bytes());
@@ -349,6 +349,6 @@ mod tests {
             assert!(matches!(parsed(&packet[..end]), (7, Err(Failure { code: Code::BadMessage, .. }))), "{end}");
         }
         packet.push(0);
-        assert!(parsed(&packet).1.is_err());
+        assert!(matches!(parsed(&packet).1, Ok(Request::Write { data, .. }) if data == "data"));
     }
 }

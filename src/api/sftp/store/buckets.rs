@@ -303,10 +303,18 @@ impl Store for Buckets {
     fn make_folder<'a>(&'a self, path: &'a Path) -> Outcome<'a, ()> {
         Box::pin(async move {
             let place = Place::new(path)?;
-            if self.find_visible(&place).await?.is_some() {
+            let folder = place.folder();
+            self.check(folder.request(Method::PUT)).await?;
+            // `find` takes a bucket that the key may not list for an existing one.
+            let exists = if place.key.is_empty() {
+                self.send(place.request(Method::HEAD)).await.is_ok()
+            } else {
+                self.find_visible(&place).await?.is_some()
+            };
+            if exists {
                 return Err(Failure::exists());
             }
-            self.put_folder(&place.folder()).await
+            self.put_folder(&folder).await
         })
     }
 
