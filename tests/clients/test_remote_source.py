@@ -265,9 +265,9 @@ def test_damaged_bytes_of_a_multipart_object_are_neither_served_nor_kept(new_mov
 
 @pytest.mark.parametrize("store", STORES)
 def test_an_object_below_the_key_of_another_is_not_lost(new_move, store, tmp_path):
-    """SeaweedFS lists `a` as `a/`, and has no ranges of it. No listing of MinIO shows the keys below `a/`."""
+    """SeaweedFS lists `a` as `a/` or not at all, and has no ranges of it. No listing of MinIO shows the keys below `a/`."""
     move = new_move(store)
-    bodies = {"a": payload(50 * KIB), "a/b": payload(2 * MIB), "a/b/c": b"c", "a/empty": b"", "z": b"z"}
+    bodies = {"a": payload(50 * KIB), "a/b": b"text" * MIB, "a/b/c": b"c", "a/empty": b"", "a/empty/d": b"d", "z": b"z"}
     for key, body in bodies.items():
         move.remote.place.put(key, body)
     status = move.command(move.remote.name, "--wait")

@@ -375,9 +375,9 @@ async fn a_key_that_minio_refuses_is_found_at_the_source_but_only_after_authoriz
     command.env("ONGGI_REMOTES_ALLOWED_NETWORKS", "127.0.0.0/8");
     let new = Store::with_bucket(Node::run(command, &data_dir.join(".onggi")), false).await.take_from(&old);
     let requests = async || {
-        let metrics = get(&old.node, &format!("{}/metrics", old.node.web)).await.unwrap();
+        let metrics = get(&new.node, &format!("{}/metrics", new.node.web)).await.unwrap();
         let lines = String::from_utf8_lossy(metrics.body()).into_owned();
-        lines.lines().filter(|line| line.starts_with("onggi_requests_total")).collect::<String>()
+        lines.lines().filter(|line| line.starts_with("onggi_remote_requests_total")).collect::<String>()
     };
     let before = requests().await;
     let anonymous = get(&new.node, &format!("{}/jars/odd//key", new.node.s3)).await.unwrap();

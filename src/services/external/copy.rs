@@ -3,7 +3,8 @@
 
 use std::ops::Range;
 
-use futures::{StreamExt, TryStreamExt};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 use onggi_admission::ticket;
 use onggi_cluster::data::{BlobCopy, BlobWriter, ExternalFault, ReadPurpose};
@@ -27,6 +28,9 @@ use crate::error::{BoxError, Error, ErrorKind, Result};
 use crate::external::{ExternalService, Verifier, WholeObject, find_body};
 use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 
+/// A body up to this size is verified before it is stored, because it may become a part of its command, where it cannot be
+/// read back.
+const SMALL_BYTES_MAX: u64 = if cfg!(test) { 1 << 17 } else { 1 << 20 };
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
 /// Sees the pieces of a body on their way to its copy. The range is the place of the body in its version.
@@ -126,13 +130,22 @@ impl ExternalService {
         if let Some(tap) = tap {
             pieces = tap(body.offset..body.offset + bytes, pieces);
         }
+        let is_small = bytes <= SMALL_BYTES_MAX;
+        if is_small && let Some(verifier) = &mut verifier {
+            let received: Vec<Bytes> = pieces.try_collect().await.map_err(Error::from_read)?;
+            for piece in &received {
+                verifier.update(piece.clone()).await?;
+            }
+            pieces = Box::pin(stream::iter(received.into_iter().map(Ok)));
+        }
         let stored = match body.sealed_bytes {
             Some(_) => self.store_sealed(owner, pieces, bytes).await,
             None => self.store(owner, pieces, body.is_encrypted, own_key.clone()).await,
         };
         let reason = match stored {
             Ok(ReceivedBody { content, md5, .. }) => {
-                if let Some(verifier) = &mut verifier
+                if !is_small
+                    && let Some(verifier) = &mut verifier
                     && let Err(error) = verifier.read(self.read_stored(own_key.as_ref(), &content.content, bytes)).await
                 {
                     self.data.discard_staged(&content.content);

@@ -151,7 +151,9 @@ impl SourceService {
             let has_bodies = !self.waiting_bodies(bucket.home, None).await?.is_empty();
             return Ok(if has_bodies { LastPage::NewObject } else { LastPage::Finished });
         };
-        if !self.missing_keys(bucket, &page.objects).await?.is_empty() {
+        if !self.missing_keys(bucket, &page.objects).await?.is_empty()
+            || !self.missing_folders(bucket, &page).await?.is_empty()
+        {
             return Ok(LastPage::NewObject);
         }
         if let Some(key) = self.changed_key(bucket, &page.objects).await? {

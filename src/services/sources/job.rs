@@ -3,10 +3,10 @@
 //! Invariant: a source is complete only after a whole pass through its listing has found nothing to fetch, and no body of
 //! the bucket is still at the source.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
-use futures::future::{AbortHandle, abortable};
+use futures::future::{AbortHandle, abortable, try_join_all};
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use onggi_cluster::ErrorKind as ClusterErrorKind;
@@ -202,6 +202,31 @@ impl SourceService {
         keys.sort_unstable();
         self.select_names(bucket.home, keys, is_missing).await
     }
+
+    /// Returns the missing objects whose keys are folders on this page, with their sizes. SeaweedFS lists only some of them.
+    pub(super) async fn missing_folders(
+        &self,
+        bucket: &SourcedBucket,
+        page: &ObjectPage,
+    ) -> Result<Vec<(String, u64)>> {
+        if !page.is_by_folder {
+            return Ok(Vec::new());
+        }
+        let mut folders = BTreeSet::new();
+        for object in &page.objects {
+            let key = object.real_key().trim_end_matches('/');
+            folders.extend(key.match_indices('/').map(|(at, _)| &key[..at]));
+        }
+        let folders: Vec<String> = folders.into_iter().filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        let doubtful: Vec<String> = self.select_names(bucket.home, folders, is_missing).await?.into_iter().collect();
+        let mut missing = Vec::new();
+        for keys in doubtful.chunks(LOOKUPS_AT_ONCE) {
+            let heads: Vec<_> = keys.iter().map(|key| self.head(bucket, key).boxed()).collect();
+            let heads = try_join_all(heads).await?;
+            missing.extend(keys.iter().zip(heads).filter_map(|(key, head)| Some((key.clone(), head?.bytes))));
+        }
+        Ok(missing)
+    }
 }
 
 fn is_missing(
@@ -253,6 +278,15 @@ impl Run<'_> {
             return self.end_pass().await;
         };
         self.progress.hides_nested_keys = page.hides_nested_keys;
+        let limits = Limits { objects: Semaphore::new(OBJECTS_AT_ONCE), lookups: Semaphore::new(LOOKUPS_AT_ONCE) };
+        if self.progress.phase != SourcePhase::Counting {
+            for (key, bytes) in self.service.missing_folders(self.bucket, &page).await? {
+                match bring(self.service, self.bucket, &limits, &key, true).await {
+                    Ok(_) => self.progress.pass.fetched += 1,
+                    Err(error) => self.note_failure(&key, bytes, &error),
+                }
+            }
+        }
         let page = page.objects;
         if self.progress.failed + self.progress.pass.failed.objects == 0 {
             self.progress.problem.clear();
@@ -261,7 +295,6 @@ impl Run<'_> {
             SourcePhase::Counting => HashSet::new(),
             _ => self.service.missing_keys(self.bucket, &page).await?,
         };
-        let limits = Limits { objects: Semaphore::new(OBJECTS_AT_ONCE), lookups: Semaphore::new(LOOKUPS_AT_ONCE) };
         // The results are taken in order, so that the saved position passes no object that is still being copied.
         let mut results = FuturesOrdered::new();
         for object in &page {

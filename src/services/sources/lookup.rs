@@ -233,9 +233,12 @@ impl SourceService {
             }
             page => self.or_unavailable(bucket, page).await?,
         };
+        // SeaweedFS lists a folder that a client has created, but not one that was an object before.
+        let below = page.objects.first().and_then(|first| first.key.strip_prefix(key)?.strip_prefix('/'));
+        let may_be_folder = page.is_by_folder && below.is_some_and(|below| !below.is_empty());
         Ok(if page.objects.iter().any(|object| object.real_key() == key) {
             Listed::Yes
-        } else if page.hides_nested_keys {
+        } else if page.hides_nested_keys || may_be_folder {
             Listed::MayBeHidden
         } else {
             Listed::No
