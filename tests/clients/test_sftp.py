@@ -318,6 +318,25 @@ def test_a_file_moves_between_a_drive_and_a_space_and_between_buckets(tops):
                 sftp.stat(source)
 
 
+def test_a_key_works_in_the_bucket_of_a_drive(tops):
+    with tops["drive"][0].sftp() as person, tops["bucket"][0].sftp() as program:
+        person.mkdir("/by-key")
+        program.chdir("/ana--drive/by-key")
+        assert program.listdir() == []
+        write(program, "a", payload(MIB))
+        program.utime("a", (TIME, TIME))
+        program.rename("a", "b")
+        assert (read(person, "/by-key/b"), program.stat("b").st_mtime) == (payload(MIB), TIME)
+        program.remove("b")
+        program.mkdir("inner")
+        with pytest.raises(OSError, match="not empty"):
+            program.rmdir("../by-key")
+        with pytest.raises(OSError, match="cannot rename"):
+            program.rename("inner", "other")
+        program.rmdir("inner")
+        assert person.listdir("/by-key") == []
+
+
 def test_objects_keep_their_metadata_and_long_listings_are_complete(door, tops):
     s3 = endpoint_of(BINARY, door.server, "ana").boto3()
     s3.create_bucket(Bucket="many")

@@ -14,6 +14,7 @@ from sftp_door import BINARY, HOST, Door, Login, fingerprints, new_key, scan_key
 from test_drive_webdav import Dav, browser
 from test_replication import wait_until
 from test_sftp import close, metrics, read, write
+from test_watching import receiver
 
 ENDED = (OSError, EOFError, paramiko.SSHException)
 LOCK = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
@@ -22,7 +23,7 @@ LOCK = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><wri
 @pytest.fixture(scope="module")
 def door(tmp_path_factory):
     folder = tmp_path_factory.mktemp("sftp-access")
-    door = Door.start(folder, [f"audit.file={folder / 'audit.log'}"])
+    door = Door.start(folder, [f"audit.file={folder / 'audit.log'}", "notifications.allowed_networks=127.0.0.1/32"])
     yield door
     door.server.stop()
 
@@ -222,6 +223,25 @@ def test_the_policy_of_a_key_decides(door, tmp_path):
     assert [one["Key"] for one in s3.list_objects_v2(Bucket="inbox")["Contents"]] == ["acme/a", "other/secret", "scans/one", "scans/two"]
     (entry,) = wait_until("the rename is audited", lambda: audited(door, operation="Rename", access_key=partner.user, status=200))
     assert {"inbox/acme/a.filepart", "inbox/acme/a"} <= set(entry["objects"])
+
+
+def test_an_upload_sends_one_event_when_it_is_closed(door, stack):
+    url, taken = receiver(stack)
+    admin(door, "notification-target", "add", "orders", url)
+    s3 = door.server.endpoint.boto3()
+    s3.create_bucket(Bucket="orders")
+    rule = {"QueueArn": "arn:minio:sqs::orders:webhook", "Events": ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]}
+    s3.put_bucket_notification_configuration(Bucket="orders", NotificationConfiguration={"QueueConfigurations": [rule]})
+
+    def events():
+        records = [record for _, _, document in taken for record in document.get("Records", [])]
+        return [(record["eventName"].split(":")[-1], record["s3"]["object"].get("size", 0)) for record in records]
+
+    with Login(door, door.server.endpoint.access_key, door.server.endpoint.secret_key).sftp() as sftp:
+        write(sftp, "/orders/a", payload(MIB))
+        sftp.remove("/orders/a")
+    wait_until("the deletion is reported", lambda: ("Delete", 0) in events())
+    assert events() == [("Put", MIB), ("Delete", 0)]
 
 
 def test_a_rate_limit_slows_a_client_down_and_does_not_fail_it(door):

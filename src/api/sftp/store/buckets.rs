@@ -53,13 +53,15 @@ pub struct Buckets {
 struct Place {
     bucket: String,
     key: String,
+    is_drive: bool,
 }
 
 impl Place {
     fn new(path: &Path) -> Result<Self> {
         let Some((bucket, names)) = path.names().split_first() else { return Err(Failure::is_a_folder()) };
-        BucketName::parse(bucket).map_err(|_| Failure::new(StatusCode::NOT_FOUND, "no bucket can have this name"))?;
-        Ok(Self { bucket: bucket.clone(), key: names.join("/") })
+        let name = BucketName::parse(bucket)
+            .map_err(|_| Failure::new(StatusCode::NOT_FOUND, "no bucket can have this name"))?;
+        Ok(Self { bucket: bucket.clone(), key: names.join("/"), is_drive: name.is_drive() })
     }
 
     fn for_file(path: &Path) -> Result<Self> {
@@ -70,7 +72,7 @@ impl Place {
     }
 
     fn with_key(&self, key: String) -> Self {
-        Self { bucket: self.bucket.clone(), key }
+        Self { bucket: self.bucket.clone(), key, is_drive: self.is_drive }
     }
 
     /// Returns the place of the folder of this name, whose key is the prefix of everything in it.
@@ -132,6 +134,10 @@ fn entries(page: &ObjectPage, prefix: &str) -> Vec<(String, FileInfo)> {
     entries
 }
 
+fn is_empty(page: &ObjectPage) -> bool {
+    page.objects.is_empty() && page.common_prefixes.is_empty() && page.next.is_none()
+}
+
 fn is_missing_or_denied(failure: &Failure) -> bool {
     matches!(failure.code, Code::NoSuchFile | Code::PermissionDenied)
 }
@@ -163,6 +169,17 @@ impl Buckets {
         self.send(folder.request(Method::PUT).header(CONTENT_LENGTH, "0")).await.map(drop)
     }
 
+    /// Returns whether this is a folder of a drive. The bucket of a drive does not list a folder that has no files.
+    async fn is_drive_folder(&self, folder: &Place) -> Result<bool> {
+        if !folder.is_drive {
+            return Ok(false);
+        }
+        match self.send(folder.request(Method::HEAD)).await.map(drop) {
+            Err(failure) if is_missing_or_denied(&failure) => Ok(false),
+            found => found.map(|()| true),
+        }
+    }
+
     async fn find(&self, place: &Place) -> Result<FileInfo> {
         let head = self.send(place.request(Method::HEAD)).await.map(|reply| info_from_headers(reply.headers()));
         let is_denied = match head {
@@ -178,7 +195,7 @@ impl Buckets {
             Err(failure) if failure.code == Code::PermissionDenied && !is_denied => return Err(Failure::not_found()),
             listed => listed?,
         };
-        if !inside.objects.is_empty() || !inside.common_prefixes.is_empty() || inside.next.is_some() {
+        if !is_empty(&inside) || self.is_drive_folder(&place.folder()).await? {
             return Ok(folder_info(0));
         }
         if !is_denied {
@@ -228,8 +245,7 @@ impl Store for Buckets {
             let folder = Place::new(path)?.folder();
             let query = format!("&delimiter=%2F&marker={}", segment(&marker));
             let page = self.keys(&folder, PAGE_KEYS, &query).await?;
-            let is_empty = page.objects.is_empty() && page.common_prefixes.is_empty() && page.next.is_none();
-            if is_empty && marker.is_empty() && !folder.key.is_empty() {
+            if is_empty(&page) && marker.is_empty() && !folder.key.is_empty() && !self.is_drive_folder(&folder).await? {
                 return Err(Failure::not_found());
             }
             let entries = entries(&page, &folder.key);
@@ -338,11 +354,13 @@ impl Store for Buckets {
             if has_files || !page.common_prefixes.is_empty() || page.next.is_some() {
                 return Err(Failure::not_empty());
             }
-            if page.objects.is_empty() && !place.key.is_empty() {
+            if page.objects.is_empty() && !place.key.is_empty() && !self.is_drive_folder(&folder).await? {
                 // A folder without an object of its own vanishes with its last file, and `rm -r` must still succeed.
                 return if self.find_visible(&place).await?.is_some() { Err(Failure::not_a_folder()) } else { Ok(()) };
             }
-            self.send(folder.request(Method::DELETE)).await.map(drop)
+            self.send(folder.request(Method::DELETE)).await?;
+            // A drive keeps a folder that has other folders in it.
+            if self.is_drive_folder(&folder).await? { Err(Failure::not_empty()) } else { Ok(()) }
         })
     }
 

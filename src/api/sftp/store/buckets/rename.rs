@@ -34,6 +34,10 @@ impl Buckets {
             let expected = if replaces { Expected::Anything } else { Expected::Nothing };
             return self.rename_object(&source, &moved.etag, &target, &expected).await;
         }
+        // Its empty folders are not listed, and would stay behind.
+        if source.is_drive {
+            return Err(Failure::unsupported("an access key cannot rename a drive's folders: sign in as the user"));
+        }
         if to.is_within(from) {
             return Err(Failure::conflict("a folder cannot be moved into itself"));
         }
@@ -69,7 +73,6 @@ impl Buckets {
                 self.rename_object(&old, &info.etag, &new, &Expected::Nothing).await?;
             }
         }
-        // The bucket of a drive deletes a folder only when it is empty.
         while let Some(folder) = emptied.pop() {
             self.send(folder.request(Method::DELETE)).await?;
         }
