@@ -25,7 +25,13 @@ async fn begin(ana: &Client<'_>, size: usize, more: Value) -> (Value, String) {
 
 async fn copy(ana: &Client<'_>, session: &str, file: &Value, first: usize, bytes: usize, at: usize) -> Answer {
     let document = json!({ "id": file["id"], "rev": file["rev"], "first": first, "bytes": bytes, "at": at });
-    ana.call(&format!("{session}/copy"), document).await
+    ana.call(&copy_url(session), document).await
+}
+
+fn copy_url(session: &str) -> String {
+    session
+        .split_once('?')
+        .map_or_else(|| format!("{session}/copy"), |(session, root)| format!("{session}/copy?{root}"))
 }
 
 #[tokio::test]
@@ -68,7 +74,7 @@ async fn only_existing_ranges_can_be_copied() {
     bob.call("/files/move", json!({ "from": "/big.bin", "to": "/mine.bin" })).await.ok();
     let by_path = json!({ "path": "/secret.bin", "rev": file["rev"], "first": 0, "bytes": 1, "at": 0 });
     ana.put("/secret.bin", "", b"of ana alone").await.ok();
-    assert_eq!(bob.call(&format!("{of_bob}/copy"), by_path).await.error(), (404, "not_found".into()));
+    assert_eq!(bob.call(&copy_url(&of_bob), by_path).await.error(), (404, "not_found".into()));
     assert_eq!(ana.get("/big.bin").await.body.len(), BYTES);
 }
 
