@@ -18,16 +18,19 @@ const GOOGLE: &str = include_str!("../../../src/api/drive/compat/google.rs");
 /// The routes that need no token, because their responses are public or because the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// The operations that cannot refer to anything of another user.
-const SELF_ONLY_OPERATIONS: [(Method, &str); 10] = [
+const SELF_ONLY_OPERATIONS: [(Method, &str); 13] = [
     (Method::GET, "/account"),
+    (Method::POST, "/files/comments/mentions"),
     (Method::POST, "/files/create_folder"),
     (Method::POST, "/files/list_copies"),
     (Method::POST, "/files/list_starred"),
     (Method::POST, "/files/list_trash"),
+    (Method::POST, "/files/recent"),
     (Method::POST, "/files/upload"),
     (Method::POST, "/members/count"),
     (Method::POST, "/members/suggest"),
     (Method::POST, "/shared/list"),
+    (Method::POST, "/shared/starred"),
     (Method::POST, "/transfers/list"),
 ];
 /// The optional fields that requests set. The last two give an update something to change.
@@ -137,7 +140,7 @@ impl OwnedResources {
             (_, "user") => json!("root"),
             (_, "team") => json!("staff"),
             (_, "device") => json!("laptop"),
-            (_, "label" | "query") => json!("secret"),
+            (_, "label" | "query" | "title") => json!("secret"),
             (_, "starred") => json!(true),
             (_, "comment" | "text") => json!("1"),
             (_, "password") => Value::Null,
@@ -221,7 +224,14 @@ async fn nobody_reaches_the_tree_of_another_user() {
         let body = if document.is_empty() { String::new() } else { Value::from(document.clone()).to_string() };
         let told = bob.send(method.clone(), &path, &[], body.clone().into()).await;
         // A cursor gets 410, because it is not bob's.
-        let expected = if path.contains("cursor=") || document.contains_key("cursor") { 410 } else { 404 };
+        let expected = if path.contains("cursor=") || document.contains_key("cursor") {
+            410
+        } else if path == "/shared/rename" {
+            // Without `root`, it names bob's own drive, which is no space.
+            403
+        } else {
+            404
+        };
         assert_eq!(
             told.status.as_u16(),
             expected,

@@ -116,7 +116,9 @@ async fn a_folder_stays_in_a_space_whose_manager_is_removed_during_the_transfer(
     services.shares.create_space("lab", None).await.unwrap();
     let space = actor_of(services.shares.space_by_name("lab").await.unwrap().unwrap());
     services.drive.create_folder(&space, tree_path("/plans").unwrap(), false).await.unwrap();
-    services.shares.set_member(&space, whole.clone(), "ana", MemberRole::Manager).await.unwrap();
+    for manager in ["ana", "ben"] {
+        services.shares.set_member(&space, whole.clone(), manager, MemberRole::Manager).await.unwrap();
+    }
     let plans = At::Path(tree_path("/plans").unwrap());
     let job = services.transfers.give(&office.people[0].principal, &space, plans.clone(), "ana").await.unwrap().record;
     services.shares.remove_member(&space, whole, "ana").await.unwrap();
