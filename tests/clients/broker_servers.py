@@ -10,6 +10,7 @@ import hashlib
 import hmac
 import json
 import os
+import secrets
 import select
 import signal
 import socket
@@ -24,7 +25,6 @@ from pathlib import Path
 import confluent_kafka
 import pika
 import redis
-import trustme
 from paho.mqtt import client as paho
 
 from server import free_ports
@@ -36,14 +36,17 @@ HOST = "127.0.0.1"
 
 class Certificates:
     def __init__(self, folder: Path):
-        authority = trustme.CA()
-        self.ca = folder / "ca.pem"
-        authority.cert_pem.write_to_path(self.ca)
-        self.cert, self.key, self.client_cert, self.client_key = (folder / f"{name}.pem" for name in ["cert", "key", "client", "client-key"])
-        for cert, key in [(self.cert, self.key), (self.client_cert, self.client_key)]:
-            issued = authority.issue_cert(HOST)
-            issued.cert_chain_pems[0].write_to_path(cert)
-            issued.private_key_pem.write_to_path(key)
+        def issue(name, *options):
+            cert, key = folder / f"{name}.pem", folder / f"{name}.key"
+            command = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}".split()
+            subprocess.run([*command, "-out", cert, "-keyout", key, *options], capture_output=True, check=True)
+            return cert, key
+
+        # RabbitMQ does not accept the client certificates of `trustme`.
+        self.ca, ca_key = issue("authority")
+        leaf = ["-CA", self.ca, "-CAkey", ca_key, "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=IP:{HOST}"]
+        self.cert, self.key = issue("broker", *leaf)
+        self.client_cert, self.client_key = issue("client", *leaf)
 
 
 class Program:
@@ -135,7 +138,7 @@ default_pass = {PASSWORD}
 
 
 class Nats(Program):
-    """With JetStream. Onggi's port with TLS is the same as the plain one."""
+    """With JetStream. Its port with TLS is the same as the plain one."""
 
     kind, tls_scheme = "nats", "nats+tls"
 
@@ -224,17 +227,21 @@ require_certificate true
         assert self.take(name) == []
 
     def take(self, name):
-        bodies = []
+        bodies, end = [], f"end {secrets.token_hex()}".encode()
         client = paho.Client(paho.CallbackAPIVersion.VERSION2, name, clean_session=False)
         client.username_pw_set(USER, PASSWORD)
         client.on_message = lambda _client, _data, message: bodies.append(message.payload)
         client.connect(HOST, self.port)
         client.subscribe(name, qos=1)
-        client.publish(name, b"end", qos=1)
-        while b"end" not in bodies:
+        client.publish(name, end, qos=1)
+        while end not in bodies:
+            assert client.loop() == 0
+        # The broker answers this after it has read all acknowledgements, so it will deliver none of these messages again.
+        last = client.publish("sync", qos=1)
+        while not last.is_published():
             assert client.loop() == 0
         client.disconnect()
-        return [json.loads(body) for body in bodies if body != b"end"]
+        return [json.loads(body) for body in bodies if body != end]
 
 
 class Redis(Program):

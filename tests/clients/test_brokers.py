@@ -344,7 +344,8 @@ def test_after_a_takeover_the_brokers_get_what_they_got_from_minio(brokers, tmp_
         notify(s3, "same", ["later:amqp"])
         s3.put_object(Bucket="same", Key="hot", Body=b"x")
         assert sizes(wait_until("it has arrived", lambda: brokers["amqp"].take("later"))) == [1]
-        assert PASSWORD not in start.mc("admin", "config", "export", "s")
+        shown = "".join(start.mc("admin", "config", "get", "s", f"notify_{kind}") for kind in brokers)
+        assert "routing_key=later" in shown and PASSWORD not in shown
         assert "internal" in start.mc("--json", "admin", "config", "set", "s", "notify_amqp:later", "internal=on", status=1)
         start.mc("admin", "config", "reset", "s", "notify_amqp:later")
         with pytest.raises(ClientError, match="InvalidArgument"):

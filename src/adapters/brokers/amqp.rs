@@ -116,9 +116,11 @@ impl Amqp {
         Ok(round.iter().zip(outcomes.into_iter().flatten()).map(with_returns).collect())
     }
 
-    pub fn close(self) {
+    /// Returns the connection, which must stay open until the broker has answered.
+    pub fn begin_close(mut self) -> Wire {
         let goodbye = method_frame(CONNECTION_CLOSE, &(200_u16, ShortStr::default(), 0_u16, 0_u16));
-        self.wire.close(&goodbye.unwrap_or_default());
+        self.wire.send_goodbye(&goodbye.unwrap_or_default());
+        self.wire
     }
 
     async fn call(&mut self, request: Vec<u8>, answer: Method) -> Result<Bytes> {

@@ -102,7 +102,7 @@ impl Kafka {
     }
 
     pub fn close(self) {
-        self.wires.into_values().for_each(|wire| wire.close(b""));
+        self.wires.into_values().for_each(Wire::close);
     }
 
     fn batch_outcome(&mut self, partition: i32, code: Option<i16>, length: usize) -> Outcome {

@@ -135,8 +135,9 @@ impl Mqtt {
         Ok(verdicts.into_iter().map(outcome).collect())
     }
 
-    pub fn close(self) {
-        self.wire.close(&DISCONNECT);
+    pub fn close(mut self) {
+        self.wire.send_goodbye(&DISCONNECT);
+        self.wire.close();
     }
 
     fn write_publish(&self, bytes: &mut BytesMut, broker: &Broker, pkid: u16, message: &Message) -> Result<()> {

@@ -18,7 +18,7 @@ use crate::kafka::Kafka;
 use crate::mqtt::Mqtt;
 use crate::nats::Nats;
 use crate::redis::Redis;
-use crate::wire::Dialer;
+use crate::wire::{Dialer, Wire};
 use crate::{Broker, Kind, Message, Outcome};
 
 const CONNECTIONS_MAX: usize = 4;
@@ -36,6 +36,8 @@ pub struct Publisher {
     permits: Semaphore,
     /// The connections that are not in use, each with the time of its last use.
     idle: Mutex<Vec<(Instant, Connection)>>,
+    /// The connections whose last answer is on its way. The next `close_idle_connections` ends them.
+    closing: Mutex<Vec<Wire>>,
     refused_at: Mutex<Option<Instant>>,
 }
 
@@ -54,6 +56,7 @@ impl Publisher {
             dialer: Dialer::new(broker, guard, authorities)?,
             permits: Semaphore::new(CONNECTIONS_MAX),
             idle: Mutex::default(),
+            closing: Mutex::default(),
             refused_at: Mutex::default(),
         })
     }
@@ -72,8 +75,11 @@ impl Publisher {
     /// Closes the connections that have been idle for long, and returns whether others are left.
     pub fn close_idle_connections(&self) -> bool {
         let mut idle = self.idle.lock();
-        idle.extract_if(.., |(since, _)| since.elapsed() >= IDLE_MAX).for_each(|(_, connection)| connection.close());
-        !idle.is_empty()
+        let mut closing = self.closing.lock();
+        closing.drain(..).for_each(Wire::close);
+        let expired = idle.extract_if(.., |(since, _)| since.elapsed() >= IDLE_MAX);
+        closing.extend(expired.filter_map(|(_, connection)| connection.close()));
+        !idle.is_empty() || !closing.is_empty()
     }
 
     async fn send_rounds(&self, page: &mut Page<'_>) -> Result<()> {
@@ -187,13 +193,15 @@ impl Connection {
         }
     }
 
-    fn close(self) {
+    /// Returns the connection if it has to wait for an answer first.
+    fn close(self) -> Option<Wire> {
         match self {
-            Self::Amqp(amqp) => amqp.close(),
+            Self::Amqp(amqp) => return Some(amqp.begin_close()),
             Self::Kafka(kafka) => kafka.close(),
             Self::Mqtt(mqtt) => mqtt.close(),
-            Self::Nats(Nats { wire, .. }) | Self::Redis(Redis { wire }) => wire.close(b""),
+            Self::Nats(Nats { wire, .. }) | Self::Redis(Redis { wire }) => wire.close(),
         }
+        None
     }
 }
 

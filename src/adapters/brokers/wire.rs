@@ -86,6 +86,8 @@ impl Wire {
     pub async fn receive(&mut self) -> Result<()> {
         ensure!(self.received.len() < ANSWER_BYTES_MAX, "the answer is too long: is the URL right, also about TLS?");
         self.received.reserve(READ_BYTES);
+        // mosquitto holds back its confirmations until TCP has acknowledged the first, which would take 40 ms each round.
+        let _ = self.socket().set_tcp_quickack(true);
         let count = in_time(self.stream.read_buf(&mut self.received)).await??;
         ensure!(count > 0, "the broker has closed the connection");
         Ok(())
@@ -123,15 +125,24 @@ impl Wire {
         false
     }
 
-    /// Ends an idle connection with the protocol's last bytes, so that the broker does not log an error. It does not wait.
-    pub fn close(mut self, goodbye: &[u8]) {
-        let socket = match &self.stream {
-            Either::Left(plain) => plain,
-            Either::Right(tls) => tls.get_ref().0,
-        };
-        let _ = SockRef::from(socket).set_linger(None);
+    /// Sends the protocol's last bytes on an idle connection, so that the broker does not log an error. It does not wait.
+    pub fn send_goodbye(&mut self, goodbye: &[u8]) {
         let _ = self.stream.write_all(goodbye).now_or_never();
+    }
+
+    /// Ends an idle connection without a reset.
+    pub fn close(mut self) {
+        // The system would reset a connection that has unread bytes.
+        self.is_open();
+        let _ = self.socket().set_linger(None);
         let _ = self.stream.shutdown().now_or_never();
+    }
+
+    fn socket(&self) -> SockRef<'_> {
+        match &self.stream {
+            Either::Left(plain) => SockRef::from(plain),
+            Either::Right(tls) => SockRef::from(tls.get_ref().0),
+        }
     }
 }
 
