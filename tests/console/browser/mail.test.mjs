@@ -60,7 +60,7 @@ test('with one, people choose their mail, and the admin sees why it waits', asyn
   await card.getByLabel('Mail address').fill('ana@bücher.example')
   await card.getByLabel('Your password').fill(user.password)
   await ana.clicks('Set address')
-  await card.getByText('Open the link that was mailed to ana@bücher.example').waitFor()
+  await card.getByText('Open the link that was mailed to ana@xn--bcher-kva.example').waitFor()
   await card.getByLabel('Somebody mentions me').uncheck()
   await ana.clicks('Save choices')
   await ana.page.getByText('Your choices were saved').waitFor()

@@ -1,4 +1,5 @@
 // Calls the server, and turns failures into errors with a code.
+import { chosenLanguage } from '../words/words'
 import { textOf } from './xml'
 
 /** An error that the server returned, or `offline` if it could not be reached. */
@@ -52,6 +53,8 @@ export async function exchange(method: Method, path: string, document?: Sent, si
 
 async function fetched(method: Method, path: string, body?: Sent, signal?: AbortSignal): Promise<Response> {
   const headers: Record<string, string> = { Accept: 'application/json', ...csrfHeaders() }
+  // Mail is in the language of the page, until the user chooses one for it.
+  if (chosenLanguage) headers['Accept-Language'] = chosenLanguage
   if (body !== undefined) headers['Content-Type'] = typeof body === 'string' ? 'application/json' : body instanceof Blob ? 'application/octet-stream' : 'application/x-www-form-urlencoded'
   try {
     return await fetch(path, { method, headers, body, signal })

@@ -65,7 +65,6 @@
   {/snippet}
   {@render children?.()}
   {#if error}<Notice>{inWords(error)}</Notice>{/if}
-  {#if found.isIncomplete}<Notice tone="warn">{t('found_incomplete')}</Notice>{/if}
   <EntryGrid
     {entries}
     {selection}

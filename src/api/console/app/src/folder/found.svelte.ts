@@ -9,8 +9,6 @@ export interface Findings {
   more?: boolean
   /** Why some may be missing. */
   error?: unknown
-  /** Whether a drive could not be read. */
-  isIncomplete?: boolean
   /** Of a search in contents: the line that matches, by the id of the entry. */
   lines?: Record<string, string>
   /** The names of files that may have the words, because they were not read to their end. */
@@ -62,7 +60,6 @@ export class Found {
   lines = $state.raw<Record<string, string>>({})
   partlySearched = $state.raw<string[]>([])
   isIndexing = $state(false)
-  isIncomplete = $state(false)
   loading = $state(true)
   error = $state.raw<unknown>(null)
 
@@ -111,7 +108,6 @@ export class Found {
     this.entries = answer.entries
     this.more = answer.more ?? false
     this.error = answer.error ?? null
-    this.isIncomplete = answer.isIncomplete ?? false
     this.lines = answer.lines ?? {}
     this.partlySearched = answer.partlySearched ?? []
     this.isIndexing = answer.isIndexing ?? false

@@ -9,10 +9,9 @@
   const FILES = 100
 
   const found = new Found(async (signal) => {
-    const { items, incomplete } = await files.recent(FILES, signal)
+    const { items } = await files.recent(FILES, signal)
     // An old photo that was just uploaded is recent, whatever its own date is.
-    const entries = items.map((item) => ({ ...entryOf(item), client_modified: item.time }))
-    return { entries, isIncomplete: incomplete }
+    return { entries: items.map((item) => ({ ...entryOf(item), client_modified: item.time })) }
   })
 </script>
 

@@ -30,9 +30,9 @@
     return [place, code, holds, waiting && t('tier_waiting', { count: waiting })].filter(Boolean).join(' · ')
   }
 
-  function bucketsOf({ buckets, bucket_count }: api.Tier): string {
+  function bucketsOf({ buckets }: api.Tier): string {
     const largest = buckets.slice(0, BUCKETS_SHOWN).map(({ bucket, bytes: size }) => `${bucket} (${bytes(size)})`)
-    return t(bucket_count > largest.length ? 'tier_buckets_more' : 'tier_buckets', { names: largest.join(', '), count: bucket_count - largest.length })
+    return t(buckets.length > largest.length ? 'tier_buckets_more' : 'tier_buckets', { names: largest.join(', ') })
   }
 
   function claim(name: string) {
@@ -68,7 +68,7 @@
       <Row {name} marks={tier.draining ? [t('tier_draining')] : []} note={noteOf(tier)}>
         {#snippet about()}
           {#if tier.problem}<Notice tone={tier.reachable ? 'warn' : 'bad'}>{tier.problem}</Notice>{/if}
-          {#if tier.bucket_count > 0}<p><small>{bucketsOf(tier)}</small></p>{/if}
+          {#if tier.buckets.length > 0}<p><small>{bucketsOf(tier)}</small></p>{/if}
         {/snippet}
         {#if tier.needs_claim}<Button aria-label={t('tier_claim_of', { name })} onclick={() => claim(name)}>{t('tier_claim')}</Button>{/if}
         {#if tier.draining}

@@ -548,7 +548,7 @@ export const manage = {
   tier_draining: 'draining',
   tier_waiting: '{count} waiting to move',
   tier_buckets: 'Buckets: {names}',
-  tier_buckets_more: 'Buckets: {names}, and {count} more',
+  tier_buckets_more: 'Largest buckets: {names}',
   tier_claim: 'Claim',
   tier_claim_of: 'Claim the tier {name}',
   tier_claim_text: 'Do this only if no other copy of this store will ever run again. This store then deletes data on the remote that another copy may still need.',

@@ -98,7 +98,6 @@ export const en = {
   search_everywhere: 'Everywhere',
 
   recent_none: 'Files that you upload or change appear here.',
-  found_incomplete: 'A space or a shared folder cannot be read right now, so some files may be missing.',
   starred_none: 'Give files and folders a star to find them here.',
   star_add: 'Star',
   star_remove: 'Remove star',

@@ -532,7 +532,7 @@ export const manage = {
   tier_draining: '비우는 중',
   tier_waiting: '이동 대기 {count}개',
   tier_buckets: '버킷: {names}',
-  tier_buckets_more: '버킷: {names} 외 {count}개',
+  tier_buckets_more: '가장 큰 버킷: {names}',
   tier_claim: '이 저장소 전용으로 지정',
   tier_claim_of: '{name} 티어를 이 저장소 전용으로 지정',
   tier_claim_text: '이 저장소의 다른 사본을 다시는 실행하지 않을 때에만 지정하세요. 지정하면 다른 사본에 아직 필요할 수 있는 원격 데이터도 이 저장소가 삭제합니다.',

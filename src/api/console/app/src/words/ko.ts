@@ -103,7 +103,6 @@ export const ko: Table = {
   search_everywhere: '모든 위치',
 
   recent_none: '업로드하거나 수정한 파일이 여기에 표시됩니다.',
-  found_incomplete: '지금 읽을 수 없는 팀 공간이나 공유 폴더가 있어 일부 파일이 빠졌을 수 있습니다.',
   starred_none: '파일이나 폴더에 별표를 달면 여기에서 찾을 수 있습니다.',
   star_add: '별표 달기',
   star_remove: '별표 없애기',
