@@ -12,7 +12,7 @@
   import Icon from '../ui/Icon.svelte'
   import type { IconName } from '../ui/icons'
   import { tray } from '../upload/tray.svelte'
-  import { t, usedOf, type Word } from '../words/words'
+  import { bytes, t, usedOf, type Word } from '../words/words'
   import { attempt } from './actions'
   import { shared } from './shared.svelte'
 
@@ -41,7 +41,13 @@
 
 {#if shared.isManaged(home)}<Held {home} devices={info.value?.held ?? []} answered={info.ask} />{/if}
 <section aria-label={t('space_named', { name })}>
-  <p>{info.value ? t('space_usage', { usage: usedOf(info.value.quota.used, info.value.quota.limit) }) : ''}</p>
+  <p>
+    {#if info.value}
+      {@const { quota, bucket } = info.value}
+      {usedOf(quota.used, quota.limit)}
+      <span>· {t('space_details', { versions: bytes(quota.versions), trash: bytes(quota.trash), bucket })}</span>
+    {/if}
+  </p>
   {#if !shared.isForLooking(home)}{@render tool('trash', 'nav_trash', () => router.go(trashAddress(home)))}{/if}
   {#if shared.isManaged(home)}
     {@render tool('people', 'team_members', () => (hasMembers = true))}

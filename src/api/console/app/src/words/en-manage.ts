@@ -24,7 +24,7 @@ export const manage = {
   spaces: 'Team spaces',
   spaces_text: 'A space is a drive that belongs to no person. Its files stay when people leave.',
   space_named: 'Space {name}',
-  space_usage: 'Team space · {usage}',
+  space_details: 'of which versions {versions}, trash {trash} · bucket {bucket}',
   space_rename: 'Rename space',
   space_rename_text: 'The space’s folder in WebDAV and its bucket keep their names, so that programs keep working.',
   space_title: 'Name of the space',

@@ -23,7 +23,7 @@ export const manage = {
   spaces: '팀 공간',
   spaces_text: '팀 공간은 개인에게 속하지 않는 드라이브입니다. 구성원이 떠나도 파일은 그대로 남습니다.',
   space_named: '{name} 공간',
-  space_usage: '팀 공간 · {usage}',
+  space_details: '이 중 버전 {versions}, 휴지통 {trash} · 버킷 {bucket}',
   space_rename: '공간 이름 바꾸기',
   space_rename_text: '프로그램이 계속 작동하도록 이 공간의 WebDAV 폴더와 버킷 이름은 그대로 유지됩니다.',
   space_title: '공간 이름',
