@@ -313,6 +313,58 @@ def test_what_is_moved_between_synced_folders_is_moved_on_the_server(server, tmp
     assert (ana.space.history("/a.txt"), (team / "a.txt").read_text()) == (before["/a.txt"][0], "/a.txt")
 
 
+@pytest.mark.parametrize("deletes_first", [False, True])
+@pytest.mark.parametrize("left_out", ["deleted", "renamed", "excluded"])
+def test_a_folder_that_a_sync_moves_brings_only_what_it_holds(server, tmp_path, left_out, deletes_first):
+    ana = Person(server)
+    ana.sign_in(tmp_path / "home")
+    history, _ = ana.own.fill("/plans/a.txt")
+    ana.own.put("/plans/salaries", b"private")
+    own, team = tmp_path / "own", tmp_path / "team"
+    options = ["--exclude", "salaries"] if left_out == "excluded" else []
+    ana.sync(own, *options), ana.sync(team, "--in", ana.space_name)
+    if left_out == "deleted":
+        (own / "plans/salaries").unlink()
+    if left_out == "renamed":
+        (own / "plans/salaries").rename(own / "plans/figures")
+    (own / "plans").rename(team / "plans")
+    if deletes_first:
+        ana.sync(own, *options)
+    ana.sync(team, "--in", ana.space_name), ana.sync(own, *options)
+    expected = ["/plans", "/plans/a.txt"] + ["/plans/figures"] * (left_out == "renamed")
+    assert (sorted(ana.space.tree()), ana.space.trash(), ana.space.history("/plans/a.txt")) == (expected, {}, history)
+    assert ("/plans/salaries" in ana.own.tree()) == (left_out == "excluded")
+
+
+def test_a_star_stays_with_its_person_when_a_file_changes_drives(server):
+    ana, ben = Person(server), Person(server)
+    ben.own.call("create_folder", path="/inbox")
+    inbox = ben.own.share("/inbox", ana, "editor")
+    ana.own.put("/plans/a.txt", b"a")
+    ana.own.call("star", path="/plans/a.txt", starred=True)
+
+    def stars(place):
+        return [entry["path"] for entry in place.call("list_starred")["entries"]]
+
+    ana.own.send("move", "/plans", inbox, "/plans").raise_for_status()
+    assert (stars(inbox), stars(ben.own)) == (["/plans/a.txt"], [])
+    inbox.send("move", "/plans/a.txt", ana.own, "/a.txt").raise_for_status()
+    assert stars(ana.own) == ["/a.txt"]
+
+
+def test_a_restored_original_that_is_deleted_again_is_not_followed(server):
+    ana, ben = Person(server), Person(server)
+    folder = ana.own.call("create_folder", path="/given")["id"]
+    offer = ana.own.post("/transfers/create", path="/given", user=ben.name).json()
+    ben.own.post("/transfers/accept", transfer=offer["id"]).raise_for_status()
+    wait_until("it is given", lambda: ben.own.post("/transfers/list").json()["transfers"][0]["state"] == "done")
+    ben.own.share("/given", ana, "editor")
+    assert ana.own.post("/transfers/follow", **{"from": folder}).status_code == 200
+    ana.own.call("undelete", trashed=ana.own.trash()["/given"])
+    ana.own.call("delete", path="/given")
+    assert ana.own.post("/transfers/follow", **{"from": folder}).status_code == 404
+
+
 def test_a_sync_goes_on_after_its_folder_was_given_away(server, tmp_path):
     ana, ben, eve = Person(server), Person(server), Person(server)
     for name in ("kept", "edited", "deleted", "changed there", "deleted there"):

@@ -2,6 +2,7 @@
 //! past activity, and defines the properties in which stars are stored.
 
 use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::tree::command::At;
@@ -129,6 +130,24 @@ fn set_member_star(record: &mut DavRecord, user: UserId, is_starred: bool) {
     }
     let content = numbers.join(" ");
     set_property(record, MEMBER_STARS, &content);
+}
+
+/// Rewrites the properties of an entry that goes to another owner, so that both owners keep their own stars.
+pub(super) fn keep_stars_personal(properties: &mut Vec<DavProperty>, old_owner: UserId, new_owner: UserId) {
+    if old_owner == new_owner {
+        return;
+    }
+    let mut record = DavRecord { step: 0, properties: std::mem::take(properties), locks: Vec::new() };
+    let had_star = has_star_of(None, &record);
+    let gets_star = has_star_of(Some(new_owner), &record);
+    set_property(&mut record, STAR, if gets_star { "1" } else { "" });
+    set_member_star(&mut record, new_owner, false);
+    set_member_star(&mut record, old_owner, had_star);
+    let size = |property: &DavProperty| property.namespace.len() + property.name.len() + property.content.len();
+    if record.properties.iter().map(size).sum::<usize>() > DAV_PROPERTIES_BYTES {
+        set_member_star(&mut record, old_owner, false);
+    }
+    *properties = record.properties;
 }
 
 /// Returns whether an entry has the star of this member, or of the owner if `member` is `None`.

@@ -3,6 +3,9 @@
 //!
 //! Each sync keeps an index of its entries beside the sign-in, by their identity on disk. The index is only a hint: an
 //! entry that is missing from it, or that the server will not move, is uploaded.
+//!
+//! Invariant: a folder is moved as a whole only if all its entries have arrived here. Otherwise the move would bring
+//! along what the user has deleted or excluded, and show it to the members of the new place.
 
 use std::collections::{HashMap, HashSet};
 use std::os::unix::fs::DirBuilderExt;
@@ -18,8 +21,8 @@ use super::plan::{Action, Operation};
 use super::remote::RemoteTree;
 use super::scan::now_ns;
 use super::state::{Change, Pair};
-use super::tree::{Identity, Local, LocalFile, LocalItem, Remote, RemoteItem, Synced, Tree, Trees, parent_of};
-use crate::client::{DriveClient, Entry, TransferError};
+use super::tree::{self, Identity, Local, LocalFile, LocalItem, Remote, RemoteItem, Synced, Tree, Trees, parent_of};
+use crate::client::{DriveClient, Entry, TransferError, is_refused};
 use crate::entries::{self, root_argument};
 
 /// The directory of the indexes, beside the sign-in.
@@ -34,7 +37,7 @@ struct Row {
     identity: Identity,
     /// The ID in the drive.
     id: String,
-    /// The beginning of the synced content hash. It is empty for a folder.
+    /// The beginning of the synced content hash, or for a folder of `hash_of_names`.
     hash: String,
     /// When the entry came into the index. An entry that is in several indexes was last in the one that it came into last.
     since_ns: i64,
@@ -63,6 +66,16 @@ fn read_index(file: &Path) -> Option<Index> {
     serde_json::from_slice(&std::fs::read(file).ok()?).ok()
 }
 
+/// Returns a hash of the relative paths of all entries below a folder.
+fn hash_of_names<T>(entries: &Tree<T>, folder: &str) -> String {
+    let mut hasher = Sha256::new();
+    for (key, _) in tree::below(entries, folder) {
+        hasher.update(&key[folder.len()..]);
+        hasher.update(b"\0");
+    }
+    hex::encode(&hasher.finalize()[..HASH_CHARS / 2])
+}
+
 impl Neighbours {
     pub fn open(home: &Path, dir: &Path, pair: &Pair) -> Self {
         let name = hex::encode(&Sha256::digest(dir.as_os_str().as_encoded_bytes())[..16]);
@@ -76,13 +89,16 @@ impl Neighbours {
     pub fn publish(&mut self, synced: &Tree<Synced>) {
         let now_ns = now_ns();
         let known: HashMap<Identity, &Row> = self.own.rows.iter().map(|row| (row.identity, row)).collect();
-        let row = |synced: &Synced| {
-            let identity = synced.identity?;
-            let hash = synced.file().map(|(_, file)| file.hash.chars().take(HASH_CHARS).collect());
-            let since_ns = known.get(&identity).filter(|row| row.id == synced.id).map_or(now_ns, |row| row.since_ns);
-            Some(Row { identity, id: synced.id.clone(), hash: hash.unwrap_or_default(), since_ns })
+        let row = |(key, entry): (&String, &Synced)| {
+            let identity = entry.identity?;
+            let hash = match entry.file() {
+                Some((_, file)) => file.hash.chars().take(HASH_CHARS).collect(),
+                None => hash_of_names(synced, key),
+            };
+            let since_ns = known.get(&identity).filter(|row| row.id == entry.id).map_or(now_ns, |row| row.since_ns);
+            Some(Row { identity, id: entry.id.clone(), hash, since_ns })
         };
-        let rows: Vec<Row> = synced.values().filter_map(row).collect();
+        let rows: Vec<Row> = synced.iter().filter_map(row).collect();
         if rows == self.own.rows {
             return;
         }
@@ -139,6 +155,29 @@ pub fn creates_entry(trees: &Trees, operation: &Operation) -> bool {
         && parent_of(&operation.key).is_none_or(|folder| trees.remote.contains_key(folder))
 }
 
+/// Returns whether a local folder has all the entries that its original has in the drive, under the same names.
+async fn has_arrived_whole(
+    source: &DriveClient,
+    original: &Row,
+    remote: &RemoteTree,
+    trees: &Trees,
+    folder: &Local,
+) -> Result<bool> {
+    let found: Entry = match source.call("/files/metadata", &json!({ "id": original.id })).await {
+        // A folder in the trash cannot be listed. If the other sync has deleted it, it holds what was last synced.
+        Err(error) if is_refused(&error, "not_found") => {
+            return Ok(hash_of_names(&trees.local, &tree::key(&folder.path)) == original.hash);
+        }
+        found => found?,
+    };
+    let has_arrived = |entry: &Entry| {
+        let Some(rest) = entry.path().get(found.path().len()..) else { return false };
+        let path = format!("{}{rest}", folder.path);
+        trees.local.contains_key(&tree::key(&path)) || remote.excluded().is_temporary(&path)
+    };
+    Ok(entries::list_all(source, &original.id, true).await?.iter().all(has_arrived))
+}
+
 impl Origins {
     fn is_later(&self, row: &Row) -> bool {
         self.0.get(&row.identity).is_none_or(|(_, known)| row.since_ns > known.since_ns)
@@ -162,14 +201,22 @@ impl Origins {
         local: &Local,
     ) -> Result<Option<Vec<Change>>> {
         let Some((root, row)) = self.of(local) else { return Ok(None) };
+        let source = client.in_root(root.clone(), None);
+        if local.is_folder() {
+            match has_arrived_whole(&source, row, remote, trees, local).await {
+                Ok(true) => {}
+                Err(error) if error.is::<TransferError>() => return Err(error),
+                // The folder is created anew, and its entries are moved one by one.
+                Ok(false) | Err(_) => return Ok(None),
+            }
+        }
         let argument = json!({
             "from": row.id,
             "to_path": remote.absolute(&local.path),
             "to_root": root_argument(client),
             "include_trash": true,
         });
-        let source = client.in_root(root.clone(), None).waiting_for_copies();
-        let moved: Entry = match source.call("/files/move", &argument).await {
+        let moved: Entry = match source.waiting_for_copies().call("/files/move", &argument).await {
             Ok(moved) => moved,
             Err(error) if error.is::<TransferError>() => return Err(error),
             Err(_) => return Ok(None),

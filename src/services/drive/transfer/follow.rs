@@ -7,13 +7,12 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::transfer::{self, TransferEnd, TransferRecord, TransferState};
-use onggi_cluster::metadata::tree;
-use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{self, PlaceRecord};
 use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::name;
 use crate::drive::transfer::mirror::names_below;
-use crate::drive::transfer::{TransferService, actor_of};
+use crate::drive::transfer::{DEVICE, TransferService, actor_of};
 use crate::error::Result;
 
 /// The most transfers in a row that are followed.
@@ -45,8 +44,7 @@ impl TransferService {
         let Some(copy) = job.copy else { return Ok(None) };
         let folder = job.folder;
         let names = self.read_drive_of(job.from, move |view, tree| {
-            let is_live = tree::query::find(view, tree, &At::Entry(entry))?.is_some();
-            if is_live { Ok(None) } else { names_below(view, tree, folder, entry) }
+            if is_restored(view, tree, folder)? { Ok(None) } else { names_below(view, tree, folder, entry) }
         });
         // After the giver was deleted, only the folder itself is known.
         let Some(names) = names.await?.unwrap_or_else(|| (entry == folder).then(Vec::new)) else { return Ok(None) };
@@ -74,4 +72,16 @@ impl TransferService {
         let Some(found) = found else { return Ok(None) };
         self.drive.read_existing(&actor_of(found), query).await
     }
+}
+
+/// Returns whether the original of a transfer has left the trash since, even if it was deleted again. The original and
+/// its copy are two different folders from then on.
+fn is_restored(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> onggi_cluster::Result<bool> {
+    Ok(match tree::query::find_anywhere(view, space, folder)? {
+        Some((_, PlaceRecord::Trashed { seq })) => {
+            tree::query::trash_item(view, space, seq)?.is_some_and(|item| item.by.device != DEVICE)
+        }
+        Some((_, PlaceRecord::Live { .. })) => true,
+        None => false,
+    })
 }

@@ -23,6 +23,7 @@ use onggi_cluster::metadata::tree::{
 };
 use onggi_cluster::metadata::view::{MetadataView, record};
 
+use crate::drive::activity::keep_stars_personal;
 use crate::drive::name;
 use crate::drive::revisions::stored_content;
 use crate::drive::transfer::side::TransferSide;
@@ -286,7 +287,7 @@ impl Mirror {
             }
             try_join_all(notes).await?;
             if !attachments.is_empty() {
-                self.to.step(TransferStep::Attach { copy: self.copy, attachments }).await?;
+                self.attach(attachments).await?;
             }
             let Some(next) = next else { return Ok(()) };
             from = next;
@@ -307,9 +308,18 @@ impl Mirror {
         for attachments in read.await?.chunks(ATTACHMENTS_PER_COMMAND) {
             let named = attachments.iter().map(|attached| (vec![SINGLE_FILE.to_owned()], attached.clone())).collect();
             let attachments = self.locate(named).await?;
-            self.to.step(TransferStep::Attach { copy: self.copy, attachments }).await?;
+            self.attach(attachments).await?;
         }
         Ok(())
+    }
+
+    async fn attach(&self, mut attachments: Vec<(EntryId, Attachment)>) -> Result<()> {
+        for (_, attached) in &mut attachments {
+            if let Attachment::Properties(properties) = attached {
+                keep_stars_personal(properties, self.from.user(), self.to.user());
+            }
+        }
+        self.to.step(TransferStep::Attach { copy: self.copy, attachments }).await.map(drop)
     }
 
     /// Stores the note by which a member, a user or a team, will find the entry in the target. A deleted member gets no
