@@ -337,6 +337,27 @@ def test_a_key_works_in_the_bucket_of_a_drive(tops):
         assert person.listdir("/by-key") == []
 
 
+def test_a_rename_to_the_same_file_of_a_drives_bucket_deletes_nothing(tops):
+    with tops["drive"][0].sftp() as person, tops["bucket"][0].sftp() as program:
+        write(person, "/case", b"kept")
+        with pytest.raises(OSError, match="same file"):
+            program.posix_rename("/ana--drive/case", "/ana--drive/CASE")
+        assert read(person, "/case") == b"kept"
+
+
+@pytest.mark.parametrize("size", [1, MIB])
+def test_an_append_keeps_encryption_metadata_and_tags(door, tops, size):
+    s3, where = endpoint_of(BINARY, door.server, "ana").boto3(), {"Bucket": "jars", "Key": f"appended-{size}"}
+    kept = {"ContentType": "text/x-kept", "ServerSideEncryption": "aws:kms"}
+    s3.put_object(**where, **kept, Body=b"x", Metadata={"by": "s3", "mtime": "1", "md5chksum": "old"}, Tagging="a%20b=c%2B%3D")
+    with tops["bucket"][0].sftp() as sftp:
+        write(sftp, f"/jars/{where['Key']}", payload(size), "a")
+    got = s3.get_object(**where)
+    assert ({name: got.get(name) for name in kept}, got["Metadata"]) == (kept, {"by": "s3"})
+    assert got["Body"].read() == b"x" + payload(size)
+    assert s3.get_object_tagging(**where)["TagSet"] == [{"Key": "a b", "Value": "c+="}]
+
+
 def test_objects_keep_their_metadata_and_long_listings_are_complete(door, tops):
     s3 = endpoint_of(BINARY, door.server, "ana").boto3()
     s3.create_bucket(Bucket="many")

@@ -1,6 +1,7 @@
 """SFTP's door: who gets in, what they may do there, when their session ends, and what the operator sees."""
 
 import json
+import signal
 import socket
 import struct
 from dataclasses import replace
@@ -8,7 +9,7 @@ from dataclasses import replace
 import paramiko
 import pytest
 
-from drive_user import PASSWORD, administer, endpoint_of, with_space
+from drive_user import PASSWORD, administer, endpoint_of, sign_in, with_space
 from payload import MIB, payload
 from sftp_door import BINARY, HOST, Door, Login, fingerprints, new_key, scan_keys
 from test_drive_webdav import Dav, browser
@@ -112,6 +113,58 @@ def test_wrong_secrets_are_throttled_and_audited(door):
     assert not signs_in(login)
     wait_until("the refusals are audited", lambda: len(audited(door, event="sign-in refused", user=login.user)) == 11)
     assert "guess" not in (door.folder / "audit.log").read_text() + door.server.log.read_text()
+
+
+def test_wrong_passwords_at_sftp_do_not_lock_a_person_out_of_the_web_page(door):
+    _, login = person(door, "guessed")
+    assert not any(signs_in(replace(login, password=PASSWORD)) for _ in range(11))
+    assert sign_in(door.server, "guessed").name == "guessed"
+
+
+def test_a_public_key_signs_in_by_mail_address(door, tmp_path):
+    dav, _ = person(door, "mailed")
+    admin(door, "mail", "address", "mailed", "mailed@example.com")
+    account(dav, "POST", "ssh_keys", key=new_key(tmp_path / "key")).raise_for_status()
+    assert signs_in(Login(door, "mailed@example.com", key_file=tmp_path / "key"))
+
+
+def test_a_rename_by_copy_keeps_the_storage_class_and_the_encryption(door):
+    s3 = door.server.endpoint.boto3()
+    s3.create_bucket(Bucket="copied")
+    kept = {"StorageClass": "STANDARD_IA", "WebsiteRedirectLocation": "/b", "ServerSideEncryption": "AES256", "Metadata": {"by": "s3"}}
+    s3.put_object(Bucket="copied", Key="a", Body=b"a", **kept)
+    with key_with(door, "root", allow("GetObject PutObject DeleteObject", "copied/*")).sftp() as sftp:
+        sftp.rename("/copied/a", "/copied/b")
+    head = s3.head_object(Bucket="copied", Key="b")
+    assert {name: head.get(name) for name in kept} == kept
+
+
+def test_the_sessions_of_a_connection_share_its_open_files(door):
+    with person(door, "greedy")[1].ssh() as ssh:
+        one, other = ssh.open_sftp(), ssh.open_sftp()
+        held = [one.open(f"{number}", "w") for number in range(16)]
+        with pytest.raises(OSError, match="too many"):
+            other.open("more", "w")
+        held.pop().close()
+        other.open("more", "w").close()
+
+
+def test_a_stop_lets_an_upload_finish_and_does_not_wait_for_a_busy_client(tmp_path):
+    door = Door.start(tmp_path)
+    try:
+        _, login = person(door, "busy")
+        with login.sftp() as writer, login.sftp() as poller:
+            file = writer.open("large", "w")
+            file.write(payload(MIB))
+            door.server.process.send_signal(signal.SIGTERM)
+            with pytest.raises(ENDED):
+                while True:
+                    poller.stat("/")
+            close(writer, file)
+        assert door.server.process.wait(60) == 0
+        assert "did not finish in time" not in door.server.log.read_text()
+    finally:
+        door.server.process.kill()
 
 
 @pytest.mark.parametrize("revoked", ["password", "ssh-key", "access-key", "user"])

@@ -26,6 +26,8 @@ pub trait Gateway: Send + Sync {
 
     /// Notes that the client has sent a request, so that its connection does not count as stalled.
     fn note_progress(&self);
+
+    fn is_stopping(&self) -> bool;
 }
 
 #[derive(Clone)]

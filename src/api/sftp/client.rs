@@ -65,6 +65,10 @@ impl Client {
         self.gateway.note_progress();
     }
 
+    pub fn is_stopping(&self) -> bool {
+        self.gateway.is_stopping()
+    }
+
     /// Returns whether the credential is known to be no longer valid.
     pub async fn is_revoked(&self) -> bool {
         let Some(apis) = self.gateway.apis() else { return false };

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::Client;
 use crate::failure::Code;
 use crate::session::files::Files;
+pub use crate::session::files::Room;
 use crate::wire::{self, PACKET_BYTES_MAX, Request};
 
 /// Replies are sent when they have this size, or when no further request has arrived.
@@ -29,17 +30,19 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 enum End {
     ByClient,
+    /// Only the channel is closed, because other sessions of the connection may still transfer files.
+    ByStop,
     /// The connection is closed with this message.
     Refused(&'static str),
 }
 
 /// Runs a session. `closed` is cancelled when the channel or its connection has ended. The requests that have arrived by
 /// then still run, because sshfs does not wait for the reply to a close.
-pub async fn run(client: Client, channel: Channel<Msg>, connection: Handle, closed: CancellationToken) {
+pub async fn run(client: Client, room: Room, channel: Channel<Msg>, connection: Handle, closed: CancellationToken) {
     let (input, output) = channel.split();
     let packets = Packets { input, rest: Bytes::new(), length: None, partial: Vec::new() };
     let mut replies = Replies { output, closed, batch: Vec::new() };
-    let end = serve(client, packets, &mut replies).await;
+    let end = serve(client, room, packets, &mut replies).await;
     replies.flush().await;
     let finish = async {
         // These fail only if the client is gone.
@@ -47,6 +50,9 @@ pub async fn run(client: Client, channel: Channel<Msg>, connection: Handle, clos
             End::ByClient => {
                 let _ = replies.output.exit_status(0).await;
                 let _ = replies.output.eof().await;
+                let _ = replies.output.close().await;
+            }
+            End::ByStop => {
                 let _ = replies.output.close().await;
             }
             End::Refused(message) => {
@@ -57,10 +63,13 @@ pub async fn run(client: Client, channel: Channel<Msg>, connection: Handle, clos
     replies.closed.run_until_cancelled(finish).await;
 }
 
-async fn serve(client: Client, mut packets: Packets, replies: &mut Replies) -> End {
-    let mut files = Files::new(client.clone());
+async fn serve(client: Client, room: Room, mut packets: Packets, replies: &mut Replies) -> End {
+    let mut files = Files::new(client.clone(), room);
     let mut checked_at = Instant::now();
     loop {
+        if client.is_stopping() && !files.is_transferring() {
+            return End::ByStop;
+        }
         let mut next = packets.next().now_or_never();
         if next.is_none() {
             replies.flush().await;

@@ -35,6 +35,7 @@ pub struct Connection {
     sessions: HashMap<ChannelId, DropGuard>,
     request_bytes: HashMap<ChannelId, usize>,
     permits: Arc<Semaphore>,
+    room: session::Room,
 }
 
 pub fn methods() -> MethodSet {
@@ -59,6 +60,7 @@ impl Connection {
             sessions: HashMap::new(),
             request_bytes: HashMap::new(),
             permits,
+            room: session::Room::default(),
         }
     }
 
@@ -136,8 +138,9 @@ impl Handler for Connection {
         let closed = CancellationToken::new();
         self.sessions.insert(id, closed.clone().drop_guard());
         let connection = session.handle();
+        let room = self.room.clone();
         spawn(async move {
-            session::run(client, channel, connection, closed).await;
+            session::run(client, room, channel, connection, closed).await;
             drop(permit);
         });
         session.channel_success(id)

@@ -75,6 +75,7 @@ struct SftpConnection {
     front: Front<SftpApi>,
     info: ConnectionInfo,
     activity: Arc<Activity>,
+    stop: CancellationToken,
 }
 
 impl Gateway for SftpConnection {
@@ -91,6 +92,10 @@ impl Gateway for SftpConnection {
 
     fn note_progress(&self) {
         self.activity.touch();
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
     }
 }
 
@@ -123,7 +128,8 @@ async fn serve(
         region: None,
     };
     let activity = Activity::new();
-    let mut running = server.serve(stream, Arc::new(SftpConnection { front, info, activity: activity.clone() }));
+    let gateway = SftpConnection { front, info, activity: activity.clone(), stop: stop.clone() };
+    let mut running = server.serve(stream, Arc::new(gateway));
     let mut watch = tokio::time::interval(WATCH_INTERVAL);
     loop {
         tokio::select! {

@@ -180,7 +180,9 @@ impl AccountService {
         login: &SshLogin,
         address: IpAddr,
     ) -> Result<()> {
-        let attempt = self.failures.begin(name, address, Instant::now());
+        // The name gets a budget of its own here. Otherwise the programs that try `root` at every SSH port, or a client
+        // with a person's own password, would lock that user out of the web page.
+        let attempt = self.failures.begin(&format!("ssh:{name}"), address, Instant::now());
         let attempt = attempt.map_err(|retry_after| AccountError::TooManyAttempts { retry_after })?;
         let checked = self.ssh_principal(identity, login).await;
         // A fault of the server says nothing about the secret.
@@ -191,7 +193,11 @@ impl AccountService {
     }
 
     async fn find_ssh_key(&self, name: &str, fingerprint: TokenHash) -> Result<Option<(UserId, GrantRecord)>> {
-        let Some(account) = self.account_by_name(name).await? else { return Ok(None) };
+        let account = match self.account_by_name(name).await? {
+            None => self.account_by_address(name).await?,
+            named => named,
+        };
+        let Some(account) = account else { return Ok(None) };
         let grant = self.grant(account.user.id, grant_id(&fingerprint)).await?.filter(|grant| {
             is_ssh_key(grant) && grant.token == fingerprint && account.is_grant_valid(grant, self.latest_time())
         });

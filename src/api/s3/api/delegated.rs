@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use onggi_admission::ticket;
 use onggi_cluster::metadata::bucket::BucketRecord;
+use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::query::ObjectPage;
 use onggi_observability::access;
 use onggi_services::Principal;
@@ -52,6 +53,21 @@ impl S3Api {
         info: &'a RequestInfo,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move { self.admit_delegated(user, &head, info).await.map(drop) })
+    }
+
+    /// Returns the tags of the object of a HEAD request, so that its next version can keep them. They must not be shown
+    /// to the client, which may not have the right to read them.
+    pub fn tags_for<'a>(
+        &'a self,
+        user: &'a Principal,
+        head: http::Request<()>,
+        info: &'a RequestInfo,
+    ) -> BoxFuture<'a, Result<Pairs>> {
+        Box::pin(async move {
+            let (_, request) = self.admit_delegated(user, &head, info).await?;
+            let found = self.services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
+            Ok(found.object.tags.clone())
+        })
     }
 
     /// Runs a request for ListObjects.

@@ -3,9 +3,11 @@
 //! Invariant: a session sees its own writes, also before it closes the file. sshfs depends on that, because it looks at a
 //! file right after creating it, and sends the close after the program has gone on.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::client::{Client, Operation};
 use crate::failure::{Code, Failure, Result};
@@ -17,7 +19,7 @@ use crate::wire::{Handle, NewAttributes, OpenMode, Reply, Request};
 use crate::writer::{FileWriter, set_modified, stat};
 
 const HANDLES_MAX: usize = 256;
-/// The most files that are open for writing, and the most open folders. Each of them holds some memory.
+/// The most files that a connection has open for writing, and the most open folders. Each of them holds some memory.
 const WRITERS_MAX: usize = 16;
 const LISTINGS_MAX: usize = 32;
 /// The most downloads at once. Further open files take turns.
@@ -25,8 +27,22 @@ const DOWNLOADS_MAX: usize = 4;
 const DOWNLOAD_IDLE_MAX: Duration = Duration::from_secs(10);
 const LISTING_IDLE_MAX: Duration = Duration::from_secs(600);
 
+/// The room for open files and folders, which the sessions of a connection share.
+#[derive(Clone)]
+pub struct Room {
+    writers: Arc<Semaphore>,
+    listings: Arc<Semaphore>,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Self { writers: Arc::new(Semaphore::new(WRITERS_MAX)), listings: Arc::new(Semaphore::new(LISTINGS_MAX)) }
+    }
+}
+
 pub struct Files {
     client: Client,
+    room: Room,
     open: Vec<Open>,
     /// Handles are never used twice, so a stale one cannot reach another file.
     last_handle: u64,
@@ -36,6 +52,7 @@ struct Open {
     handle: Handle,
     used_at: Instant,
     kind: Kind,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 enum Kind {
@@ -58,6 +75,10 @@ fn wrong_handle() -> Failure {
     Failure::conflict("the handle is not open for this")
 }
 
+fn too_many() -> Failure {
+    Failure::conflict("too many files are open: close some of them")
+}
+
 fn find(open: &mut [Open], handle: Handle) -> Result<&mut Kind> {
     let found = open.iter_mut().find(|open| open.handle == handle).ok_or_else(wrong_handle)?;
     found.used_at = Instant::now();
@@ -65,8 +86,8 @@ fn find(open: &mut [Open], handle: Handle) -> Result<&mut Kind> {
 }
 
 impl Files {
-    pub fn new(client: Client) -> Self {
-        Self { client, open: Vec::new(), last_handle: 0 }
+    pub fn new(client: Client, room: Room) -> Self {
+        Self { client, room, open: Vec::new(), last_handle: 0 }
     }
 
     pub async fn run(&mut self, request: Request) -> Result<Reply> {
@@ -136,6 +157,15 @@ impl Files {
         self.writers().for_each(|writer| writer.fail(failure.clone()));
     }
 
+    /// Returns whether ending the session now would break an upload or a download.
+    pub fn is_transferring(&self) -> bool {
+        self.open.iter().any(|open| match &open.kind {
+            Kind::Reader(reader) => reader.is_downloading(),
+            Kind::Writer(writer) => writer.pending().is_some(),
+            Kind::Folder(_) => false,
+        })
+    }
+
     /// Frees what files and folders hold that the client has not used for a while.
     pub fn release_idle(&mut self) {
         for open in &mut self.open {
@@ -176,47 +206,45 @@ impl Files {
         if self.pending(path).is_some() { self.commit_within(path).await } else { Ok(()) }
     }
 
-    fn check_room(&self, is_same_kind: fn(&Kind) -> bool, max: usize) -> Result<()> {
-        if self.open.len() >= HANDLES_MAX || self.open.iter().filter(|open| is_same_kind(&open.kind)).count() >= max {
-            return Err(Failure::conflict("too many files are open in this session: close some of them"));
-        }
-        Ok(())
+    fn check_handles(&self) -> Result<()> {
+        if self.open.len() < HANDLES_MAX { Ok(()) } else { Err(too_many()) }
     }
 
-    fn add(&mut self, kind: Kind) -> Reply {
+    fn add(&mut self, kind: Kind, permit: Option<OwnedSemaphorePermit>) -> Reply {
         self.last_handle += 1;
         let handle = Handle(self.last_handle);
-        self.open.push(Open { handle, used_at: Instant::now(), kind });
+        self.open.push(Open { handle, used_at: Instant::now(), kind, _permit: permit });
         Reply::Handle(handle)
     }
 
     async fn open_file(&mut self, path: Path, mode: OpenMode, attributes: NewAttributes) -> Result<Reply> {
+        self.check_handles()?;
         self.commit_file(&path).await?;
         if mode.writes || mode.appends || mode.creates {
-            self.check_room(|kind| matches!(kind, Kind::Writer(_)), WRITERS_MAX)?;
+            let permit = self.room.writers.clone().try_acquire_owned().map_err(|_| too_many())?;
             let mut writer = FileWriter::open(&self.client, path, mode).await?;
             // The attributes are those of a new file. Its size is only a hint.
             if writer.pending().is_some() {
                 writer.set_attributes(&self.client, NewAttributes { bytes: None, ..attributes }).await?;
             }
-            return Ok(self.add(Kind::Writer(writer)));
+            return Ok(self.add(Kind::Writer(writer), Some(permit)));
         }
-        self.check_room(|kind| matches!(kind, Kind::Reader(_)), HANDLES_MAX)?;
         let info = stat(&self.client, &path).await?;
         if info.is_folder {
             return Err(Failure::is_a_folder());
         }
-        Ok(self.add(Kind::Reader(FileReader::new(path, info))))
+        Ok(self.add(Kind::Reader(FileReader::new(path, info)), None))
     }
 
     async fn open_folder(&mut self, path: Path) -> Result<Reply> {
-        self.check_room(|kind| matches!(kind, Kind::Folder(_)), LISTINGS_MAX)?;
+        self.check_handles()?;
+        let permit = self.room.listings.clone().try_acquire_owned().map_err(|_| too_many())?;
         let pending: Vec<(String, FileInfo)> = self
             .writers()
             .filter_map(|writer| Some((writer.path.name_in(&path)?.to_owned(), writer.pending()?)))
             .collect();
         let listing = Listing::open(&self.client, path, pending).await?;
-        Ok(self.add(Kind::Folder(listing)))
+        Ok(self.add(Kind::Folder(listing), Some(permit)))
     }
 
     async fn read(&mut self, handle: Handle, offset: u64, bytes: usize) -> Result<Reply> {

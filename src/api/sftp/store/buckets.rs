@@ -3,6 +3,7 @@
 //!
 //! Invariant: everything is done by operations of S3, which authorizes each of them like a signed request.
 
+mod kept;
 mod rename;
 
 use axum::body::Body;
@@ -24,24 +25,11 @@ use onggi_services::{BucketName, Principal};
 use crate::call::Apis;
 use crate::failure::{Code, Failure, Result};
 use crate::path::{self, Path};
-use crate::store::{Cursor, FileInfo, NewFile, Outcome, Page, Space, Store};
+use crate::store::{Cursor, Expected, FileInfo, NewFile, Outcome, Page, Space, Store};
 
 const MODIFIED: &str = "mtime";
 const MODIFIED_HEADER: &str = "x-amz-meta-mtime";
 const PAGE_KEYS: usize = 1000;
-/// The beginnings of the headers that an object keeps when its time is set.
-const KEPT_HEADERS: [&str; 10] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-type",
-    "expires",
-    "x-amz-meta-",
-    "x-amz-server-side-encryption",
-    "x-amz-storage-class",
-    "x-amz-website-redirect-location",
-];
 
 pub struct Buckets {
     pub apis: Apis,
@@ -150,6 +138,11 @@ impl Buckets {
     async fn send_body(&self, request: Builder, body: RequestBody) -> Result<Reply> {
         let call = self.apis.s3.call_for(&self.principal, request.body(body.without_size_limit())?, &self.info);
         Ok(call.await?)
+    }
+
+    /// Returns the headers of an object, which must still have this ETag.
+    async fn head(&self, place: &Place, etag: &str) -> Result<HeaderMap> {
+        Ok(self.send(place.request(Method::HEAD).header(IF_MATCH, etag)).await?.into_parts().0.headers)
     }
 
     /// Fails if S3 would deny the request for what it addresses.
@@ -284,7 +277,11 @@ impl Store for Buckets {
             if let Some(seconds) = file.modified_seconds {
                 request = request.header(MODIFIED_HEADER, seconds);
             }
-            if let Some(media_type) = mime_guess::from_path(&place.key).first_raw() {
+            if let Expected::Etag(etag) = &file.expected {
+                let old = self.head(&place, etag).await?;
+                let tags = self.apis.s3.tags_for(&self.principal, place.request(Method::HEAD).body(())?, &self.info);
+                request = kept::with_new_contents(request, &old, &tags.await?);
+            } else if let Some(media_type) = mime_guess::from_path(&place.key).first_raw() {
                 request = request.header(CONTENT_TYPE, media_type);
             }
             self.send_body(request, body).await.map(drop)
@@ -299,20 +296,15 @@ impl Store for Buckets {
             }
             // The metadata of an object can only be changed by copying the object to itself.
             let place = Place::for_file(path)?;
-            let head = self.send(place.request(Method::HEAD).header(IF_MATCH, &info.etag)).await?.into_parts().0;
-            let mut copy = place
+            let old = self.head(&place, &info.etag).await?;
+            let copy = place
                 .request(Method::PUT)
                 .header("x-amz-copy-source", place.address())
                 .header("x-amz-copy-source-if-match", &info.etag)
                 .header(IF_MATCH, &info.etag)
                 .header("x-amz-metadata-directive", "REPLACE")
                 .header(MODIFIED_HEADER, seconds);
-            for (name, value) in &head.headers {
-                if name != MODIFIED_HEADER && KEPT_HEADERS.iter().any(|kept| name.as_str().starts_with(kept)) {
-                    copy = copy.header(name, value);
-                }
-            }
-            self.send(copy).await.map(drop)
+            self.send(kept::with_new_time(copy, &old)).await.map(drop)
         })
     }
 

@@ -9,11 +9,12 @@ use onggi_formats::percent::segment;
 
 use crate::failure::{Code, Failure, Result};
 use crate::path::Path;
-use crate::store::buckets::{Buckets, PAGE_KEYS, Place, info_from_version};
+use crate::store::buckets::{Buckets, PAGE_KEYS, Place, info_from_version, kept};
 use crate::store::{Expected, FileInfo};
 
 /// The most objects in a folder that is renamed.
 const FOLDER_OBJECTS_MAX: usize = 10_000;
+const VERSION_ID: &str = "x-amz-version-id";
 
 impl Buckets {
     pub(super) async fn rename_path(&self, from: &Path, to: &Path, replaces: bool) -> Result<()> {
@@ -55,10 +56,22 @@ impl Buckets {
             }
         }
         self.check(source.request(Method::DELETE)).await?;
+        let old = self.head(source, etag).await?;
+        let is_same_bucket = source.bucket == target.bucket;
         let copy = expected.add_to(target.request(Method::PUT));
-        self.send(copy.header("x-amz-copy-source", source.address()).header("x-amz-copy-source-if-match", etag))
-            .await?;
-        self.send(source.request(Method::DELETE).header(IF_MATCH, etag)).await.map(drop)
+        let copy = copy.header("x-amz-copy-source", source.address()).header("x-amz-copy-source-if-match", etag);
+        // Another bucket has its own encryption and storage class.
+        let copy = if is_same_bucket { kept::with_new_name(copy, &old) } else { copy };
+        let copied = self.send(copy).await?.into_parts().0.headers;
+        if !source.is_drive {
+            return self.send(source.request(Method::DELETE).header(IF_MATCH, etag)).await.map(drop);
+        }
+        // A drive takes no condition for a delete. It also ignores letter case, so the copy may be the source itself.
+        let current = self.head(source, etag).await?;
+        if is_same_bucket && current.get(VERSION_ID) == copied.get(VERSION_ID) {
+            return Err(Failure::unsupported("in a drive, both names are the same file: sign in as the user"));
+        }
+        self.send(source.request(Method::DELETE)).await.map(drop)
     }
 
     async fn rename_folder(&self, source: &Place, target: &Place) -> Result<()> {
