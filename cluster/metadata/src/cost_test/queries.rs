@@ -91,6 +91,7 @@ fn measure_spaces(bed: &mut Bed) {
     measure! { bed, view, FLAT:
         account::space::is_space(view, ANN);
         account::space::is_person(view, ANN);
+        account::space::title(view, ANN);
     }
     measure! { bed, view, LINEAR:
         account::space::people(view);
@@ -193,6 +194,8 @@ fn measure_mail(bed: &mut Bed) {
         mails::usable_link(view, &ann, &[0; 32], LatestTime { unix_ms: 0 });
         mails::queued_mail(view, ANN, MailKind::Shares);
         mails::mail_state(view);
+        mails::address(view, ANN);
+        mails::is_full_space_news(view, ANN, any(), 0);
     }
     measure! { bed, view, LINEAR:
         mails::alarm_recipients(view);
@@ -370,6 +373,8 @@ fn measure_trees(bed: &mut Bed) {
         shared.held_trashed(view, &item);
         comments::comments(view, space, file, 0, PAGE);
         comments::comment(view, space, file, 1);
+        comments::counts(view, space, &[nested, file].into());
+        comments::mentions(view, space, ANN, None, PAGE);
         crate::transfer::transfer(view, 1);
         crate::transfer::link_holder(view, LinkId(id(1)));
         crate::tree::transfer::names_below(view, space, root, file);
