@@ -61,7 +61,7 @@ def measure(label: str, size: int, arguments: argparse.Namespace) -> str:
 
         def note(request: Request) -> None:
             arrivals.append((time.monotonic(), time.process_time()))
-            is_whole_put = request.method == "PUT" and not request.query
+            is_whole_put = request.method == "PUT" and not {"partNumber", "tagging"} & request.query.keys()
             if is_whole_put or (request.method == "POST" and "uploadId" in request.query):
                 writes.append(request)
 
