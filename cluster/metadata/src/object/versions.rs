@@ -178,7 +178,10 @@ impl BucketDraft<'_, '_> {
         self.remember_removed(key, &record)?;
         if was_latest {
             self.promote(key, record.version)?;
-            self.enqueue_removal_for_mirrors(key, record.version)?;
+            match record.kind {
+                VersionKind::Object(_) => self.enqueue_removal_for_mirrors(key, record.version)?,
+                VersionKind::DeleteMarker => self.enqueue_marker_removal_for_mirrors(key, record.version)?,
+            }
         }
         self.queue_delete_event(false, key, Some(&record))?;
         Ok(Ok(ObjectDeleted {

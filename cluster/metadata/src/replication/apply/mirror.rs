@@ -93,6 +93,16 @@ impl BucketDraft<'_, '_> {
         self.mirrors().into_iter().try_for_each(|mirror| self.enqueue_for_mirror(mirror, key, removed))
     }
 
+    /// Like `enqueue_removal_for_mirrors`, for a delete marker. A mirror that has followed the delete keeps nothing that
+    /// the marker has hidden, so an object there is one that this bucket has never known.
+    pub(crate) fn enqueue_marker_removal_for_mirrors(&mut self, key: &str, marker: VersionId) -> Result<()> {
+        for mirror in self.mirrors() {
+            let has_followed = self.rules.as_ref().is_some_and(|rules| rules.mirrors_delete(mirror, key));
+            self.enqueue_for_mirror(mirror, key, if has_followed { NO_VERSION } else { marker })?;
+        }
+        Ok(())
+    }
+
     /// Returns the version of the object that a delete would remove from the mirrors. Reads nothing without mirrors.
     pub(crate) fn mirrored_version(&self, key: &str) -> Result<VersionId> {
         let object = if self.record.has_mirror { self.object(key)? } else { None };

@@ -81,6 +81,32 @@ async fn a_restored_bucket_replaces_newer_objects_only_at_an_admins_word() {
     futures::future::join_all([PLAIN, BUCKET].map(keeps_newer_objects)).await;
 }
 
+/// Lifecycle does the same to a key that has expired. The marker is newer than the object at the remote.
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_delete_marker_does_not_give_up_a_newer_object() {
+    let mirrored = Mirrored::new(BUCKET, 0).await;
+    let keys = ["emptied", "undeleted"];
+    for key in keys {
+        mirrored.put(key, 10).await;
+        mirrored.put_newer_at_remote(key).await;
+    }
+    mirrored.set_rule_for_new_objects().await;
+    for key in keys {
+        mirrored.delete(key, VersionSelector::Latest).await;
+        let versions = mirrored.versions(key).await;
+        if key == "emptied" {
+            mirrored.delete(key, VersionSelector::Id(versions[1])).await;
+        }
+        mirrored.delete(key, VersionSelector::Id(versions[0])).await;
+    }
+    mirrored.region.begin_to_send(Arc::new(NoRegions));
+    mirrored.drained().await;
+    let bodies: Vec<_> = mirrored.remote.objects().into_values().map(|copy| copy.body).collect();
+    assert_eq!(bodies, ["newer"; 2]);
+    assert_eq!(mirrored.counts().await.0.dead_letters, 2);
+    mirrored.region.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_does_not_expire_before_the_first_walk_has_reached_it() {
     let mirrored = Mirrored::new(PLAIN, 0).await;
