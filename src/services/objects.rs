@@ -324,6 +324,7 @@ impl ObjectService {
             })
             .await?;
         if in_bucket.found.is_none()
+            && principal.required_grant.is_none()
             && let Some(probe) = RouteProbe::from_key(target.key.as_str())
         {
             let home = BucketSpace::new(in_bucket.owner, in_bucket.bucket.id).sibling(in_bucket.bucket.home_id());

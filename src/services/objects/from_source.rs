@@ -33,6 +33,10 @@ impl ObjectService {
         selector: VersionSelector,
     ) -> BoxFuture<'a, Result<FoundObject>> {
         Box::pin(async move {
+            // An object of the source has no ACL, so nothing that the source could say admits such a request.
+            if principal.required_grant.is_some_and(|needed| !needed.is_granted_by(None)) {
+                return Err(Error::AccessDenied);
+            }
             self.sources.resolve(&bucket, target.key.as_str(), selector).await?;
             self.find_once(principal, target, selector, AskSource::Done).await
         })
