@@ -347,6 +347,7 @@ def test_after_a_takeover_the_brokers_get_what_they_got_from_minio(brokers, tmp_
         shown = "".join(start.mc("admin", "config", "get", "s", f"notify_{kind}") for kind in brokers)
         assert "routing_key=later" in shown and PASSWORD not in shown
         assert "internal" in start.mc("--json", "admin", "config", "set", "s", "notify_amqp:later", "internal=on", status=1)
+        assert "`topic`" in start.mc("--json", "admin", "config", "set", "s", "notify_kafka:half", f"brokers={HOST}:1", status=1)
         start.mc("admin", "config", "reset", "s", "notify_amqp:later")
         with pytest.raises(ClientError, match="InvalidArgument"):
             notify(s3, "same", ["later:amqp"])

@@ -224,7 +224,10 @@ fn parse(url: &str) -> Result<Uri> {
     let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
     let uri = uri.filter(|uri| uri.authority().is_some_and(|authority| !authority.as_str().contains('@')));
     uri.ok_or_else(|| {
-        Error::new(ErrorKind::Conflict, format!("`{url}` is not a valid URL of a target: use https://HOST:PORT/PATH"))
+        // A broker's URL with a mistyped scheme may have its password before an `@`.
+        let shown = url.rsplit_once('@').map_or(url.to_owned(), |(_, location)| format!("…@{location}"));
+        let advice = "use https://HOST:PORT/PATH, or the scheme of a broker";
+        Error::new(ErrorKind::Conflict, format!("`{shown}` is not a valid URL of a target: {advice}"))
     })
 }
 
@@ -279,6 +282,12 @@ mod tests {
         assert_eq!(rest(judged(503, "Sun, 06 Nov 1994 08:49:37 GMT")), Some(0));
         assert!(matches!(judged(503, "soon"), Err(DeliveryError::Refused(why)) if why.contains("503")));
         assert!(matches!(judged(410, "5"), Err(DeliveryError::Gone(why)) if why.contains("410")));
+    }
+
+    #[test]
+    fn a_refused_url_is_quoted_without_its_password() {
+        let error = parse("tcp://user:se@cret@a.example").unwrap_err().to_string();
+        assert!(error.contains("`…@a.example`") && !error.contains("cret"), "{error}");
     }
 
     #[test]

@@ -77,6 +77,11 @@ impl Call<'_> {
         if let Some(warning) = warnings.iter().find(is_unused_provider) {
             return Err(config_error(format!("Onggi could not use this identity provider: {warning}")));
         }
+        let is_unused_broker =
+            |warning: &&String| warning.starts_with("MINIO_NOTIFY_") && warning.contains(" is ignored: ");
+        if let Some(warning) = warnings.iter().find(is_unused_broker) {
+            return Err(config_error(format!("Onggi could not use this broker: {warning}")));
+        }
         warnings.extend(subsystems::without_effect(&changed));
 
         // No start removes a target, so that happens first: if it fails, the call can be repeated.

@@ -63,8 +63,9 @@ static SUBSYSTEMS: [Subsystem; 22] = [
         [
             "enable=off topic brokers sasl=off sasl_username sasl_password sasl_mechanism=plain tls=off \
              client_tls_cert client_tls_key",
-            "tls_client_auth=0 version batch_size=0 batch_commit_timeout=0s compression_level queue_limit=0 queue_dir",
-            "tls_skip_verify=off compression_codec",
+            "tls_client_auth=0 version batch_size=0 batch_commit_timeout=0s compression_codec compression_level \
+             queue_limit=0 queue_dir",
+            "tls_skip_verify=off",
         ],
     ),
     subsystem(
@@ -138,8 +139,17 @@ static SUBSYSTEMS: [Subsystem; 22] = [
 /// Subsystems whose service Onggi does not have. They can only be turned off.
 const MISSING: &str = "identity_tls identity_plugin policy_plugin policy_opa logger_webhook audit_kafka notify_nsq \
                        notify_mysql notify_postgres notify_elasticsearch lambda_webhook etcd";
-const SECRETS: [&str; 8] =
-    ["password", "sasl_password", "token", "auth_token", "client_secret", "lookup_bind_password", "api_key", "license"];
+const SECRETS: [&str; 9] = [
+    "password",
+    "sasl_password",
+    "token",
+    "nkey_seed",
+    "auth_token",
+    "client_secret",
+    "lookup_bind_password",
+    "api_key",
+    "license",
+];
 
 /// The list of a subsystem that has a key.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Translates MinIO's variables for AMQP, Kafka, MQTT, NATS and Redis. `operator::subsystems` lists their keys.
 //!
-//! Invariant: a variable that would change what the broker gets, or how Onggi connects to it, is translated or stops
-//! startup.
+//! Invariant: a variable that would change what the broker gets, or how Onggi connects to it, is translated, or its whole
+//! target is ignored with a warning. No target stops startup, because it may come from MinIO's files, and only a running
+//! server can change those settings.
 
 use std::path::Path;
 
@@ -18,7 +19,7 @@ use crate::start::environment::{Environment, allow_if_loopback, switch};
 /// Keys that need no warning, because Onggi always keeps its queue on disk.
 const QUEUE_KEYS: [&str; 2] = ["queue_dir", "queue_limit"];
 
-pub fn translate(environment: &mut Environment, settings: &mut Settings) -> Result<Vec<NamedBroker>> {
+pub fn translate(environment: &mut Environment, settings: &mut Settings) -> Vec<NamedBroker> {
     let mut brokers = Vec::new();
     for kind in Kind::ALL {
         let subsystem = format!("notify_{}", kind.name());
@@ -28,17 +29,29 @@ pub fn translate(environment: &mut Environment, settings: &mut Settings) -> Resu
                 None if suffix.is_empty() => "_",
                 None => continue,
             };
-            let Some(target) = Target::take(environment, &subsystem, name)? else { continue };
-            let enable = target.variable("enable");
-            ensure!(is_target_name(name), "{enable} must end in at most 64 letters, digits, `-` or `_`");
-            let broker = target.into_broker(kind).with_context(|| format!("the target of {enable}"))?;
+            let enable = subsystems::variable(&format!("{subsystem}:{name}"), "enable");
+            let broker = match take_broker(environment, kind, &subsystem, name) {
+                Ok(Some(broker)) => broker,
+                Ok(None) => continue,
+                Err(error) => {
+                    environment.warn(format!("{enable} is ignored: {error:#}"));
+                    continue;
+                }
+            };
             for (host, _) in broker.addresses().iter().filter_map(|address| address.rsplit_once(':')) {
                 allow_if_loopback(host, &enable, settings);
             }
             brokers.push(NamedBroker { name: name.to_owned(), broker });
         }
     }
-    Ok(brokers)
+    brokers
+}
+
+/// Returns `None` if the target is turned off.
+fn take_broker(environment: &mut Environment, kind: Kind, subsystem: &str, name: &str) -> Result<Option<Broker>> {
+    let Some(target) = Target::take(environment, subsystem, name)? else { return Ok(None) };
+    ensure!(is_target_name(name), "it must end in at most 64 letters, digits, `-` or `_`");
+    target.into_broker(kind).map(Some)
 }
 
 /// One target, while its values become the options of a broker.
@@ -57,6 +70,7 @@ impl Target {
             Self { name: format!("{subsystem}:{name}"), values: subsystems::Values::new(), options: Options::new() };
         let is_enabled = environment.switch(&target.variable("enable"))? == Some(true);
         environment.take(&target.variable("comment"));
+        let mut refusals = Vec::new();
         for (key, default, treatment) in subsystems::keys_of(subsystem) {
             let variable = target.variable(key);
             let Some(value) = environment.take(&variable) else { continue };
@@ -73,13 +87,16 @@ impl Target {
                 Treatment::Tuning => {
                     environment.warn(format!("{variable} has no effect, because Onggi does not need it"))
                 }
-                Treatment::Refused if key == "tls_skip_verify" => bail!(
+                Treatment::Refused if key == "tls_skip_verify" => refusals.push(format!(
                     "{variable} is not implemented: remove it, and put the broker's certificate authority into CAs of \
                      --certs-dir"
-                ),
-                Treatment::Refused => bail!("{variable} is not implemented: remove it (docs/s3/brokers.md)"),
+                )),
+                Treatment::Refused => {
+                    refusals.push(format!("{variable} is not implemented: remove it (docs/s3/brokers.md)"))
+                }
             }
         }
+        ensure!(refusals.is_empty(), "{}", refusals.join("; "));
         Ok(is_enabled.then_some(target))
     }
 
@@ -208,7 +225,7 @@ mod tests {
         let pairs = words.split_whitespace().filter_map(|word| word.split_once('='));
         let variables: Vec<_> = pairs.map(|(name, value)| (format!("MINIO_NOTIFY_{name}"), value.to_owned())).collect();
         let mut environment = Environment::new(&variables)?;
-        let brokers = translate(&mut environment, &mut Settings::default())?;
+        let brokers = translate(&mut environment, &mut Settings::default());
         let line = |named: &NamedBroker| format!("{} {} {:?}", named.id(), named.broker.url(), named.broker.options());
         Ok(brokers.iter().map(line).chain(environment.into_warnings()?).collect())
     }
@@ -232,19 +249,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_implemented_is_refused_by_name() {
-        for word in [
-            "AMQP_IMMEDIATE=on",
-            "AMQP_INTERNAL=on",
-            "KAFKA_TLS_SKIP_VERIFY=on",
-            "KAFKA_PRODUCER_COMPRESSION_CODEC=zstd",
-            "MQTT_BROKER=ws://m",
-            "NATS_STREAMING=on",
-            "NATS_USER_CREDENTIALS=/a.creds",
+    fn a_target_that_cannot_be_used_is_named_and_does_not_stop_startup() {
+        for (kind, words, named) in [
+            ("AMQP", "AMQP_IMMEDIATE=on AMQP_URL=amqp://a AMQP_EXCHANGE=e", "AMQP_IMMEDIATE is not implemented"),
+            ("AMQP", "AMQP_URL=amqp://u:secret@a?heartbeat=5 AMQP_EXCHANGE=e", "query"),
+            ("KAFKA", "KAFKA_TLS_SKIP_VERIFY=on KAFKA_BROKERS=k KAFKA_TOPIC=t", "SKIP_VERIFY is not implemented"),
+            ("KAFKA", "KAFKA_TOPIC=t", "KAFKA_BROKERS is missing"),
+            ("MQTT", "MQTT_BROKER=ws://m MQTT_TOPIC=t", "WebSockets"),
+            ("NATS", "NATS_STREAMING=on NATS_NKEY_SEED=secret NATS_ADDRESS=n NATS_SUBJECT=s", "NKEY_SEED is not"),
+            ("NATS", "NATS_CERT_AUTHORITY=/none NATS_ADDRESS=n NATS_SUBJECT=s", "cannot read /none"),
         ] {
-            let error = translated(&format!("{}_ENABLE=on {word}", word.split('_').next().unwrap())).unwrap_err();
-            let error = format!("{error:#}");
-            assert!(error.contains(word.split('=').next().unwrap()) && error.contains("not implemented"), "{error}");
+            let lines = translated(&format!("{kind}_ENABLE=on {words} REDIS_ENABLE=on REDIS_ADDRESS=r REDIS_KEY=k"));
+            let lines = lines.unwrap();
+            let [usable, warning] = &lines[..] else { panic!("{lines:?}") };
+            assert!(usable.starts_with("_:redis "), "{usable}");
+            assert!(warning.starts_with(&format!("MINIO_NOTIFY_{kind}_ENABLE is ignored: ")), "{warning}");
+            assert!(warning.contains(named) && !warning.contains("secret"), "{warning}");
         }
+    }
+
+    #[test]
+    fn kafka_gets_its_events_although_they_are_not_compressed() {
+        let lines = translated("KAFKA_ENABLE=on KAFKA_BROKERS=k KAFKA_TOPIC=t KAFKA_PRODUCER_COMPRESSION_CODEC=zstd");
+        let lines = lines.unwrap();
+        assert!(lines[0].starts_with("_:kafka ") && lines[1].contains("CODEC has no effect"), "{lines:?}");
     }
 }

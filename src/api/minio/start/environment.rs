@@ -190,7 +190,7 @@ impl Environment {
             root: self.root()?,
             buckets: buckets.collect::<Result<_>>().context("MINIO_DEFAULT_BUCKETS")?,
             webhooks: self.webhooks(settings)?,
-            brokers: brokers::translate(self, settings)?,
+            brokers: brokers::translate(self, settings),
             named_key: None,
             has_public_metrics,
             allows_plain_http: false,

@@ -47,7 +47,7 @@ impl Config {
         config
     }
 
-    /// Keys that are refused also become variables, which stop startup.
+    /// Keys that are refused also become variables, so that their target is not used without them.
     fn add_broker(&mut self, subsystem: &str, target: &str, value: &dyn Fn(&str) -> String) {
         for (key, default, treatment) in subsystems::keys_of(subsystem) {
             let text = if key == "enable" { "on".to_owned() } else { value(key) };
