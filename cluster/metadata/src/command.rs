@@ -19,7 +19,7 @@ use crate::notification::EventRequest;
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
 use crate::tree::command::TreeChange;
-use crate::tree::moves::MoveStep;
+use crate::tree::moves::MoveAcrossStep;
 use crate::tree::transfer::TransferStep;
 
 // Command format: the bytes of a command in a log entry. The first byte is the format level at which it was proposed.
@@ -95,7 +95,7 @@ impl Change {
                     | TreeChange::Untrash { .. }
                     | TreeChange::LinkCopy { .. }
                     | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
-                    | TreeChange::MoveAcross { step: MoveStep::PlaceCopy { .. }, .. }
+                    | TreeChange::MoveAcross { step: MoveAcrossStep::PlaceCopy { .. }, .. }
             ),
             Self::Owner { change, .. } => matches!(
                 change,

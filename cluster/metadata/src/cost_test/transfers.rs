@@ -5,7 +5,7 @@ use super::*;
 use crate::id::LinkId;
 use crate::object::command::NewContent;
 use crate::transfer::{TransferChange, TransferRecord};
-use crate::tree::moves::MoveStep;
+use crate::tree::moves::MoveAcrossStep;
 use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep};
 use crate::tree::{RevisionRecord, Totals};
 
@@ -35,6 +35,6 @@ pub(super) fn measure(bed: &mut Bed) {
     bed.flat(step(TransferStep::Stay));
 
     let outgoing = entry(bed, "arrived");
-    bed.flat(TreeChange::MoveAcross { id: 1, step: MoveStep::BeginMove { entry: outgoing } });
-    bed.flat(TreeChange::MoveAcross { id: 1, step: MoveStep::CancelMove });
+    bed.flat(TreeChange::MoveAcross { id: 1, step: MoveAcrossStep::BeginMove { entry: outgoing } });
+    bed.flat(TreeChange::MoveAcross { id: 1, step: MoveAcrossStep::CancelMove });
 }

@@ -8,7 +8,7 @@ use crate::object::command::{NewContent, WriteCondition};
 use crate::object::{Checksum, ChecksumType, ETag, ObjectHeaders, Pairs};
 use crate::tree::comments::CommentChange;
 use crate::tree::dav::DavRecord;
-use crate::tree::moves::MoveStep;
+use crate::tree::moves::MoveAcrossStep;
 use crate::tree::transfer::{TransferRun, TransferStep};
 use crate::tree::twins::{ComparisonRecord, OtherDriveId, SideEntry, TwinRecord, UnsettledRecord};
 use crate::tree::{EntryName, LinkRecord, MemberRole, SessionKind, TreePath};
@@ -123,7 +123,7 @@ pub enum TreeChange {
     SetModified { entry: EntryId, rev: u64, client_modified_ms: u64, may_end_upload: bool },
     /// One step of a move or copy to another tree. `id` is random, and the same for all its steps.
     #[tag(161, level = 4 as MOVE_ACROSS_LEVEL)]
-    MoveAcross { id: u64, step: MoveStep },
+    MoveAcross { id: u64, step: MoveAcrossStep },
 }
 
 /// Moves or copies a file's contents into the file that is at `to`, or has just left it. Refused with

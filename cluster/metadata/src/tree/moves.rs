@@ -15,7 +15,7 @@ pub struct OutgoingMove {
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
-pub enum MoveStep {
+pub enum MoveAcrossStep {
     /// Lists the entry as outgoing in the source.
     #[tag(1)]
     BeginMove { entry: EntryId },

@@ -11,7 +11,7 @@ use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, TreeChange};
-use onggi_cluster::metadata::tree::moves::MoveStep;
+use onggi_cluster::metadata::tree::moves::MoveAcrossStep;
 use onggi_cluster::metadata::tree::query::DEPTH_MAX;
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
 use onggi_cluster::metadata::tree::{self, EntryRecord, PlaceRecord};
@@ -119,7 +119,7 @@ impl Attempt<'_> {
     async fn run(&mut self, expected_rev: Option<u64>) -> Result<Entry> {
         let Relocation { to, path, autorename, is_move, .. } = self.request;
         if *is_move {
-            self.mirror.from.change(self.change(MoveStep::BeginMove { entry: self.mirror.folder })).await?;
+            self.mirror.from.change(self.change(MoveAcrossStep::BeginMove { entry: self.mirror.folder })).await?;
         }
         let source = self.copy_until_equal().await?;
         if let (Some(file), Some(expected)) = (source.record.file(), expected_rev)
@@ -128,7 +128,7 @@ impl Attempt<'_> {
             return Err(Error::Refused(Refusal::StaleRevision { head: file.head.rev }));
         }
         let contents = source.record.folder().map_or(source.record.totals(), |folder| folder.totals);
-        let place = MoveStep::PlaceCopy {
+        let place = MoveAcrossStep::PlaceCopy {
             copy: self.mirror.copy,
             is_file: self.is_file,
             // Only a move notices every revision that is removed in the meantime.
@@ -143,7 +143,7 @@ impl Attempt<'_> {
         Ok(placed)
     }
 
-    fn change(&self, step: MoveStep) -> TreeChange {
+    fn change(&self, step: MoveAcrossStep) -> TreeChange {
         TreeChange::MoveAcross { id: self.id, step }
     }
 
@@ -216,14 +216,15 @@ impl Attempt<'_> {
             return Err(Error::Refused(Refusal::RoleForbids));
         }
         if self.request.is_move {
-            self.mirror.from.change(self.change(MoveStep::RenewMove)).await?;
+            self.mirror.from.change(self.change(MoveAcrossStep::RenewMove)).await?;
         }
         self.mirror.to.step(TransferStep::Claim { copy: self.mirror.copy }).await.map(drop)
     }
 
     /// Ends a move whose copy has been placed. If the source must stay, the copy is taken back.
     async fn trash_source(&mut self, source: &Source, placed: &Entry) -> Result<()> {
-        let step = MoveStep::TrashSource { entry: source.record.id, seq: source.record.last_change(), brake: BRAKE };
+        let step =
+            MoveAcrossStep::TrashSource { entry: source.record.id, seq: source.record.last_change(), brake: BRAKE };
         match self.drive.change_entry(&self.request.from, self.change(step)).await {
             Ok(_) => Ok(()),
             // The source is in the trash already, perhaps through a retry by the same client.
@@ -245,7 +246,7 @@ impl Attempt<'_> {
         self.mirror.from.stop_checking_credentials();
         self.mirror.to.stop_checking_credentials();
         if self.request.is_move
-            && let Err(error) = self.mirror.from.change(self.change(MoveStep::CancelMove)).await
+            && let Err(error) = self.mirror.from.change(self.change(MoveAcrossStep::CancelMove)).await
         {
             tracing::debug!(%error, "a move to another drive is left to expire");
         }

@@ -13,7 +13,7 @@ use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{At, FinishSession, PutFile, SaveFile, TreeChange};
 use crate::tree::comments;
-use crate::tree::moves::MoveStep;
+use crate::tree::moves::MoveAcrossStep;
 use crate::tree::query::{self, SharedFolder, shared_folder};
 use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TreePath};
 use crate::view::MetadataView;
@@ -147,13 +147,13 @@ impl SharedScope<'_, '_, '_> {
                 }
                 TreeChange::Untrash { trashed, to: to.map(|to| self.path_from_root(&to)).transpose()?, rename }
             }
-            TreeChange::MoveAcross { step: MoveStep::TrashSource { entry, .. }, .. } => {
+            TreeChange::MoveAcross { step: MoveAcrossStep::TrashSource { entry, .. }, .. } => {
                 self.resolve_inside(&At::Entry(entry))?;
                 change
             }
-            TreeChange::MoveAcross { id, step: MoveStep::PlaceCopy { copy, is_file, totals, to, rename } } => {
+            TreeChange::MoveAcross { id, step: MoveAcrossStep::PlaceCopy { copy, is_file, totals, to, rename } } => {
                 let to = self.path_from_root(&to)?;
-                TreeChange::MoveAcross { id, step: MoveStep::PlaceCopy { copy, is_file, totals, to, rename } }
+                TreeChange::MoveAcross { id, step: MoveAcrossStep::PlaceCopy { copy, is_file, totals, to, rename } }
             }
             TreeChange::Save(save) => {
                 self.resolve_inside(&At::Entry(save.from))?;

@@ -11,7 +11,7 @@ use crate::tree::apply::draft::{TreeDraft, changed};
 use crate::tree::apply::trash::{free_place, movable};
 use crate::tree::apply::{brake, departure, transfer};
 use crate::tree::command::{At, AutoRename, TreeChange};
-use crate::tree::moves::{MoveStep, OutgoingMove};
+use crate::tree::moves::{MoveAcrossStep, OutgoingMove};
 use crate::tree::transfer::{TransferRun, names_below};
 use crate::tree::{CopyRecord, EntryName, FormerPlace, PathSize, query};
 
@@ -20,21 +20,21 @@ const MOVES_MAX: usize = 64;
 /// A move that has not been renewed for this long was abandoned.
 const IDLE_MS_MAX: u64 = 5 * 60_000;
 
-pub(super) fn step(tree: &mut TreeDraft<'_, '_>, id: u64, step: &MoveStep) -> Decision<Outcome> {
+pub(super) fn step(tree: &mut TreeDraft<'_, '_>, id: u64, step: &MoveAcrossStep) -> Decision<Outcome> {
     let renewed_ms = tree.time_ms();
     match step {
-        MoveStep::BeginMove { entry } => {
+        MoveAcrossStep::BeginMove { entry } => {
             if tree.record.moves.len() >= MOVES_MAX {
                 return Err(Refusal::TooManyTransfers.into());
             }
             tree.record.moves.push(OutgoingMove { id, entry: *entry, renewed_ms });
         }
-        MoveStep::RenewMove => {
+        MoveAcrossStep::RenewMove => {
             let outgoing = tree.record.moves.iter_mut().find(|outgoing| outgoing.id == id);
             outgoing.ok_or(Refusal::StaleTransfer)?.renewed_ms = renewed_ms;
         }
-        MoveStep::CancelMove => tree.record.moves.retain(|outgoing| outgoing.id != id),
-        MoveStep::TrashSource { entry, seq, brake: limits } => {
+        MoveAcrossStep::CancelMove => tree.record.moves.retain(|outgoing| outgoing.id != id),
+        MoveAcrossStep::TrashSource { entry, seq, brake: limits } => {
             if !tree.record.moves.iter().any(|outgoing| outgoing.id == id && outgoing.entry == *entry) {
                 return Err(Refusal::StaleTransfer.into());
             }
@@ -46,7 +46,7 @@ pub(super) fn step(tree: &mut TreeDraft<'_, '_>, id: u64, step: &MoveStep) -> De
             tree.record.moves.retain(|outgoing| outgoing.id != id);
             return brake::delete(tree, &at, None, *limits);
         }
-        MoveStep::PlaceCopy { copy, is_file, totals, to, rename } => {
+        MoveAcrossStep::PlaceCopy { copy, is_file, totals, to, rename } => {
             let copy = transfer::claim(tree, TransferRun { transfer: id, number: 0 }, *copy)?;
             let top = copy.folder.folder().filter(|top| totals.is_none_or(|totals| top.totals == totals));
             // Later revisions must have greater numbers than those that arrive.

@@ -4,7 +4,7 @@ use super::*;
 use crate::tree::command::{Brake, PathOrigin};
 use crate::tree::comments::CommentChange;
 use crate::tree::dav::{DavProperty, DavRecord};
-use crate::tree::moves::MoveStep;
+use crate::tree::moves::MoveAcrossStep;
 use crate::tree::transfer::attachment::{Attachment, attachments};
 use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep};
 use crate::tree::{LinkRecord, MemberRole, Totals};
@@ -168,7 +168,7 @@ fn a_copy_arrives_whole_with_its_history_and_only_from_the_latest_attempt() {
     bed.check();
 }
 
-fn move_step(bed: &mut Bed, step: MoveStep) -> Outcome {
+fn move_step(bed: &mut Bed, step: MoveAcrossStep) -> Outcome {
     bed.change(TreeChange::MoveAcross { id: 7, step })
 }
 
@@ -179,14 +179,14 @@ fn the_source_of_a_move_stays_if_anything_in_it_has_changed() {
     let file = bed.entry("top/given/a");
     let rev = query::revisions(&bed.group.records, space(), file, None, 1).unwrap()[0].rev;
     let entry = bed.entry("top/given");
-    let trash_source = |bed: &Bed| MoveStep::TrashSource {
+    let trash_source = |bed: &Bed| MoveAcrossStep::TrashSource {
         entry,
         seq: bed.find("top/given").unwrap().record.last_change(),
         brake: Brake { entries: 1_000, percent: 50 },
     };
     let too_early = trash_source(&bed);
     assert_eq!(refusal(&move_step(&mut bed, too_early)), Some(&Refusal::StaleTransfer));
-    assert_eq!(move_step(&mut bed, MoveStep::BeginMove { entry }), Outcome::Done);
+    assert_eq!(move_step(&mut bed, MoveAcrossStep::BeginMove { entry }), Outcome::Done);
     for change in [
         comment(file, 1),
         TreeChange::MarkRevision { entry: file, rev, keep: Some(true), label: None },
@@ -201,7 +201,7 @@ fn the_source_of_a_move_stays_if_anything_in_it_has_changed() {
     bed.put("top/beside", WriteMode::Add, false, 1);
     assert_eq!(refusal(&move_step(&mut bed, current)), None);
     assert_eq!(bed.live().into_keys().collect::<Vec<_>>(), ["top", "top/beside"]);
-    assert_eq!(refusal(&move_step(&mut bed, MoveStep::RenewMove)), Some(&Refusal::StaleTransfer));
+    assert_eq!(refusal(&move_step(&mut bed, MoveAcrossStep::RenewMove)), Some(&Refusal::StaleTransfer));
     bed.check();
 }
 
@@ -221,7 +221,7 @@ fn a_single_file_arrives_with_its_history_and_only_from_an_editor() {
     let user = UserId(2);
     let mut place_as = |role, name| {
         bed.change(TreeChange::SetMember { folder, user, role });
-        let step = MoveStep::PlaceCopy { copy, is_file: true, totals: None, to: path(name), rename: None };
+        let step = MoveAcrossStep::PlaceCopy { copy, is_file: true, totals: None, to: path(name), rename: None };
         bed.group.commit(OwnerChange::Tree {
             origin: PathOrigin::Shared { team: None, folder },
             bucket: TREE,
