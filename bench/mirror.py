@@ -60,6 +60,9 @@ def measure(label: str, size: int, arguments: argparse.Namespace) -> str:
         arrivals, writes = [], []
 
         def note(request: Request) -> None:
+            # The command that begins the mirror probes the remote first.
+            if ".onggi-" in request.key:
+                return
             arrivals.append((time.monotonic(), time.process_time()))
             is_whole_put = request.method == "PUT" and not {"partNumber", "tagging"} & request.query.keys()
             if is_whole_put or (request.method == "POST" and "uploadId" in request.query):
