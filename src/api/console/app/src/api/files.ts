@@ -12,8 +12,10 @@ const existing = <T>(answer: Promise<T>) => answer as Promise<WithoutRemoved<T>>
 async function relocate(route: '/files/move' | '/files/copy', from: string, to: string, autorename: boolean): Promise<Entry> {
   const source = placeOf(from)
   const target = placeOf(to)
-  const to_root = target.root === source.root ? undefined : target.root || 'own'
-  const entry = await request('POST', route, { query: { root: source.root || undefined }, body: { from: source.inner, to: target.inner, to_root, autorename } })
+  // During an upgrade, an older machine would ignore `to_root`. It refuses `to_path`, the alias of `to`.
+  const where = target.root === source.root ? { to: target.inner } : { to_path: target.inner, to_root: target.root || 'own' }
+  const body = { from: source.inner, ...where, autorename } as Schema['Relocate']
+  const entry = await request('POST', route, { query: { root: source.root || undefined }, body })
   return entryOf({ entry, root: target.root })
 }
 
