@@ -54,7 +54,7 @@ def create_space(office, name, manager, **members):
 def command_line(office, name, home):
     def drive(*command, text=None):
         environment = os.environ | {"ONGGI_DRIVE_HOME": str(home)}
-        done = subprocess.run([BINARY, "drive", *command], input=text, env=environment, capture_output=True, text=True, timeout=60)
+        done = subprocess.run([BINARY, "drive", *command], input=text, env=environment, capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
