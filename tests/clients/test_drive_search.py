@@ -137,7 +137,7 @@ def test_formats(server):
         pytest.skip("NOT TESTED: PDFs need Landlock")
     ana.put("/korean.pdf", pdf("청자의 유약"))
     unread = [hit["entry"]["path"] for hit in ana.page("tenmoku")["partly_searched"]]
-    assert sorted(unread) == ["/broken.docx", "/broken.pdf"], "damaged documents are named"
+    assert sorted(unread) == ["/a.xlsx", "/broken.docx", "/broken.pdf"], "damaged documents are named, like long ones"
     assert (ana.finds("glaze"), ana.finds("청자")) == (["/a.pdf"], ["/korean.pdf"])
     ana.put("/wrapped", pdf("Our under-", "standing of INV-2026-", "0042 is new"))
     ana.put("/cells.pdf", pdf("손해", "배상", "납품", "기한", places=[(20, 150), (20, 136), (50, 150), (50, 136)]))

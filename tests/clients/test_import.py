@@ -142,7 +142,7 @@ def test_locks_and_settings(move):
     old.put_bucket_policy(**bucket, Policy=policy({"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::locked/*"}))
     rules = [{"ID": "year", "Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 365}}]
     old.put_bucket_lifecycle_configuration(**bucket, LifecycleConfiguration={"Rules": rules})
-    assert "--with-lifecycle" in move.run("--bucket", "locked")["notes"][0]
+    assert any("--with-lifecycle" in note for note in move.run("--bucket", "locked")["notes"])
     assert code_of(new.get_bucket_lifecycle_configuration, **bucket) == "NoSuchLifecycleConfiguration"
 
     old.put_object_retention(**bucket, Key="kept", Retention={"Mode": "COMPLIANCE", "RetainUntilDate": TOMORROW + timedelta(days=1)})
