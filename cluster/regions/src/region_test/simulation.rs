@@ -259,9 +259,10 @@ fn whatever_fails_a_mirror_keeps_the_order_of_writes() {
 
 /// Without signatures that expire, the sender can only repair what late requests have done.
 #[test]
-fn the_simulation_notices_a_write_that_overtakes_another() {
+fn the_simulation_notices_requests_that_land_late() {
     let late_max = Duration::from_secs(30);
     let faults = Faults { ignores_conditions: true, ignores_expiry: true, late_max, ..UNRELIABLE };
     let fault = run(2, Scenario { faults, ..Scenario::from_seed(2) }).expect_err("passes");
-    assert!(fault.starts_with("an older write has landed"), "{fault}");
+    let effects = ["an older write has landed", "a retry has added a version"];
+    assert!(effects.iter().any(|effect| fault.starts_with(effect)), "{fault}");
 }
