@@ -184,10 +184,10 @@ impl Origins {
     }
 
     pub fn has(&self, local: &Local) -> bool {
-        self.of(local).is_some()
+        self.find(local).is_some()
     }
 
-    fn of(&self, local: &Local) -> Option<&(Option<String>, Row)> {
+    fn find(&self, local: &Local) -> Option<&(Option<String>, Row)> {
         self.0.get(&local.identity?)
     }
 
@@ -200,7 +200,7 @@ impl Origins {
         trees: &Trees,
         local: &Local,
     ) -> Result<Option<Vec<Change>>> {
-        let Some((root, row)) = self.of(local) else { return Ok(None) };
+        let Some((root, row)) = self.find(local) else { return Ok(None) };
         let source = client.in_root(root.clone(), None);
         if local.is_folder() {
             match has_arrived_whole(&source, row, remote, trees, local).await {
@@ -239,7 +239,7 @@ impl Origins {
     /// Returns the state in which the other folder last synced a file, if the drive or the local file still has those
     /// contents. A change on one side is then no conflict.
     fn last_synced(&self, local: &Local, remote: &Remote) -> Option<Synced> {
-        let (_, row) = self.of(local)?;
+        let (_, row) = self.find(local)?;
         let local_file = local.file()?;
         let remote_hash = remote.file()?.hash.as_ref()?;
         let is_as_synced = |hash: &str| !row.hash.is_empty() && hash.starts_with(&row.hash);

@@ -398,7 +398,7 @@ fn a_team_member_has_the_role_of_the_team_and_cannot_end_its_share() {
 }
 
 #[test]
-fn of_two_managers_who_count_on_each_other_one_stays() {
+fn two_managers_cannot_both_step_down() {
     let mut bed = Bed::new();
     bed.group.level = Level::NEWEST;
     let other = UserId(8);
