@@ -275,16 +275,16 @@ class Kafka:
 
     def __init__(self, certificates: Certificates, brokers=3):
         self.tls, self.brokers, self.offsets = certificates, range(1, brokers + 1), {}
-        self.library = ctypes.CDLL(str(next(Path(confluent_kafka.__file__).parents[1].glob("confluent_kafka.libs/librdkafka*"))))
-        self.library.rd_kafka_new.restype = self.library.rd_kafka_mock_cluster_new.restype = ctypes.c_void_p
-        self.library.rd_kafka_mock_cluster_bootstraps.restype = ctypes.c_char_p
-        handle = ctypes.c_void_p(self.library.rd_kafka_new(0, None, ctypes.create_string_buffer(512), ctypes.c_size_t(512)))
-        self.cluster = ctypes.c_void_p(self.library.rd_kafka_mock_cluster_new(handle, brokers))
+        self.librdkafka = ctypes.CDLL(str(next(Path(confluent_kafka.__file__).parents[1].glob("confluent_kafka.libs/librdkafka*"))))
+        self.librdkafka.rd_kafka_new.restype = self.librdkafka.rd_kafka_mock_cluster_new.restype = ctypes.c_void_p
+        self.librdkafka.rd_kafka_mock_cluster_bootstraps.restype = ctypes.c_char_p
+        handle = ctypes.c_void_p(self.librdkafka.rd_kafka_new(0, None, ctypes.create_string_buffer(512), ctypes.c_size_t(512)))
+        self.cluster = ctypes.c_void_p(self.librdkafka.rd_kafka_mock_cluster_new(handle, brokers))
         self.addresses = self.mock("cluster_bootstraps").decode()
 
     def mock(self, function, *arguments):
         arguments = [argument.encode() if isinstance(argument, str) else argument for argument in arguments]
-        return getattr(self.library, f"rd_kafka_mock_{function}")(self.cluster, *arguments)
+        return getattr(self.librdkafka, f"rd_kafka_mock_{function}")(self.cluster, *arguments)
 
     def url(self):
         return f"kafka://{self.addresses}"
