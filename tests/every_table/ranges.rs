@@ -152,7 +152,12 @@ async fn unused_key(store: &Store, user: UserId) -> BucketSpace {
 async fn step(store: &Store, home: BucketSpace, epoch: u64, target: BucketId, boundary: &str) -> Outcome {
     let goal = Goal::Boundary(boundary.to_owned());
     let range_move = RangeMove { epoch, source: home.bucket, target, edge: Edge::Upper, goal };
-    store.commit(home.owner, OwnerChange::ChangeRange(RangeChange::StepMove { home: home.bucket, range_move })).await
+    store
+        .commit(
+            home.owner,
+            OwnerChange::ChangeRange(RangeChange::StepMove { home: home.bucket, range_move, delivered: None }),
+        )
+        .await
 }
 
 async fn forward(store: &Store, source: BucketSpace, target: BucketSpace, change: OwnerChange) {

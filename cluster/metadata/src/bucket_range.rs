@@ -229,9 +229,10 @@ pub struct RangeHomeRecord {
 /// The changes that keep the ranges of a bucket together. Each can be repeated, except `Forward`.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum RangeChange {
-    /// Makes the next step of a move at its source. Refused with `RangeBusy` if it has to wait.
+    /// Makes the next step of a move at its source. Refused with `RangeBusy` if it has to wait. It first acknowledges the
+    /// messages to the target through the number `delivered`, which saves a log entry for each parcel.
     #[tag(1)]
-    StepMove { home: BucketId, range_move: RangeMove },
+    StepMove { home: BucketId, range_move: RangeMove, delivered: Option<u64> },
     /// Lets a move give up no further name. It still needs its last steps.
     #[tag(2)]
     StopMove { home: BucketId, source: BucketId, epoch: u64 },

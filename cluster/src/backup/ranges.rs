@@ -125,7 +125,7 @@ impl Backups {
             .await?;
         // A move that is stopped continues from the record of its source, so this target, edge and goal do not matter.
         let range_move = RangeMove { epoch, source, target: source, edge: Edge::Upper, goal: Goal::All };
-        Ok(RangeChange::StepMove { home: home.bucket, range_move })
+        Ok(RangeChange::StepMove { home: home.bucket, range_move, delivered: None })
     }
 
     /// Delivers the waiting messages, and those that they cause. Returns whether the user ever had a message.

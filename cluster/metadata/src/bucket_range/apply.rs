@@ -29,7 +29,9 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
     }
     match change {
         RangeChange::Repair { round, repair } => recovery::repair(draft, owner, *round, repair),
-        RangeChange::StepMove { home, range_move } => handover::step(draft, owner, *home, range_move),
+        RangeChange::StepMove { home, range_move, delivered } => {
+            handover::step(draft, owner, *home, range_move, *delivered)
+        }
         RangeChange::StopMove { home, source, epoch } => handover::stop(draft, space(source), *home, *epoch),
         RangeChange::CheckSpace => Ok(Outcome::Done),
         RangeChange::Deliver { from, first, messages } => message::deliver(draft, owner, *from, *first, messages),

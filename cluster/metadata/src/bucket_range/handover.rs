@@ -34,6 +34,7 @@ pub(super) fn step(
     owner: OwnerKey,
     home: BucketId,
     range_move: &RangeMove,
+    delivered: Option<u64>,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, range_move.source)?;
     let mut range = range_for_move(&bucket, home, range_move.epoch);
@@ -41,6 +42,9 @@ pub(super) fn step(
         return Ok(Outcome::MoveStepped { more: false });
     }
     let Some(mut moving) = range.moving.take() else { return Ok(Outcome::MoveStepped { more: false }) };
+    if let Some(through) = delivered {
+        message::acknowledge(bucket.draft, owner, bucket.space.sibling(range_move.target).owner, through)?;
+    }
     // A new move may have just ended a partial name, which would still count as a lock.
     if let Some(stored) = &mut bucket.record.range {
         stored.partial.clone_from(&range.partial);

@@ -65,7 +65,8 @@ fn send_parcel(bed: &mut Bed, range_move: &RangeMove) {
     let source = home().sibling(range_move.source);
     let target = home().sibling(range_move.target);
     bed.flat((target, RangeChange::CheckSpace));
-    let stepped = bed.flat((source, RangeChange::StepMove { home: home().bucket, range_move: range_move.clone() }));
+    let step = RangeChange::StepMove { home: home().bucket, range_move: range_move.clone(), delivered: None };
+    let stepped = bed.flat((source, step));
     assert_eq!(stepped, Outcome::MoveStepped { more: false });
     deliver(bed, source, target);
 }

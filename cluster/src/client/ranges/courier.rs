@@ -17,6 +17,17 @@ use crate::metadata::view::MetadataView;
 impl MetadataClient {
     /// Delivers and acknowledges all messages that were waiting at the call.
     pub async fn deliver_messages(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
+        while let Some(through) = self.deliver_unacknowledged(from, to).await? {
+            if self.commit_range(from, RangeChange::Acknowledge { to, through }).await? == Outcome::Done {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Delivers all messages that were waiting at the call, and leaves the last acknowledgement to the caller. Returns the
+    /// number to acknowledge, or `None` if no message waits any more.
+    pub(super) async fn deliver_unacknowledged(&self, from: OwnerKey, to: OwnerKey) -> Result<Option<u64>> {
         let mut last = None;
         loop {
             let read_at = Instant::now();
@@ -24,7 +35,7 @@ impl MetadataClient {
                 self.read(Route::Owner(from), move |view| query::waiting_messages(view, from, to)).await?;
             let last = *last.get_or_insert(link.sent);
             if link.acknowledged >= last {
-                return Ok(());
+                return Ok(None);
             }
             if messages.is_empty() {
                 return Err(Error::new(ErrorKind::Corrupt, "a message between two key ranges is missing"));
@@ -38,10 +49,10 @@ impl MetadataClient {
                 Outcome::Refused(Refusal::RequestTooOld) => continue,
                 other => return Err(unexpected(&other)),
             };
-            let acknowledged = self.commit_range(from, RangeChange::Acknowledge { to, through }).await?;
-            if through >= last && acknowledged == Outcome::Done {
-                return Ok(());
+            if through >= last {
+                return Ok(Some(through));
             }
+            self.commit_range(from, RangeChange::Acknowledge { to, through }).await?;
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future;
 use tokio::time::Instant;
 
 use crate::client::proposer::Attempts;
@@ -98,13 +99,20 @@ impl MetadataClient {
     async fn step_move(&self, home: BucketSpace, range_move: &RangeMove, is_stopped: bool) -> Result<Outcome> {
         let source = home.sibling(range_move.source).owner;
         let target = home.sibling(range_move.target).owner;
+        let mut delivered = None;
         if !is_stopped || self.has_partial_name(home.sibling(range_move.source)).await? {
-            self.deliver_messages(source, target).await?;
-            self.skip_lost_numbers(source, target).await?;
-            // Once names are given up, the target has to take them, and nobody reaches them until it has.
-            self.commit_range(target, RangeChange::CheckSpace).await?;
+            // Once names are given up, the target has to take them, and nobody reaches them until it has. The last
+            // parcel is therefore delivered even if the target has no space for another one.
+            let check = self.commit_range(target, RangeChange::CheckSpace);
+            let (delivery, space) = future::join(self.deliver_unacknowledged(source, target), check).await;
+            delivered = delivery?;
+            space?;
+            if delivered.is_none() {
+                self.skip_lost_numbers(source, target).await?;
+            }
         }
-        self.commit_range(source, RangeChange::StepMove { home: home.bucket, range_move: range_move.clone() }).await
+        let step = RangeChange::StepMove { home: home.bucket, range_move: range_move.clone(), delivered };
+        self.commit_range(source, step).await
     }
 
     async fn has_partial_name(&self, range: BucketSpace) -> Result<bool> {

@@ -306,8 +306,10 @@ impl Groups {
     }
 
     pub(super) fn step_of(&self, range_move: &RangeMove) -> (OwnerKey, RangeChange) {
-        let step = RangeChange::StepMove { home: self.home.bucket, range_move: range_move.clone() };
-        (self.home.sibling(range_move.source).owner, step)
+        let source = self.home.sibling(range_move.source).owner;
+        let target = self.home.sibling(range_move.target).owner;
+        let delivered = Some(query::link(self.view(target), target, source).unwrap().received);
+        (source, RangeChange::StepMove { home: self.home.bucket, range_move: range_move.clone(), delivered })
     }
 
     pub(super) fn step(&mut self, range_move: &RangeMove) -> Outcome {

@@ -49,7 +49,9 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let goal = Goal::Boundary("m".to_owned());
     let range_move = RangeMove { epoch: 1, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
     let metadata = bucket.cluster.metadata();
-    let stepped = metadata.commit_range(home.owner, RangeChange::StepMove { home: home.bucket, range_move }).await;
+    let stepped = metadata
+        .commit_range(home.owner, RangeChange::StepMove { home: home.bucket, range_move, delivered: None })
+        .await;
     assert_eq!(stepped.unwrap(), Outcome::MoveStepped { more: false });
     assert_eq!(metadata.range_map(home).await.unwrap(), None);
     let group = metadata.group_of(home.owner);
