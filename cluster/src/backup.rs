@@ -364,7 +364,9 @@ impl Backups {
     /// Restores a pack of account records. Call it after the records of all users are restored. `has_master_key` says
     /// whether this cluster has the master key of the backup.
     pub async fn put_accounts(&self, backup_ms: u64, mut pack: Pack, has_master_key: bool) -> Result<()> {
-        pack.rows.retain(|row| has_master_key || !backup::needs_master_key(&row.key));
+        if !has_master_key {
+            pack.rows = pack.rows.into_iter().filter_map(backup::without_master_key).collect();
+        }
         self.put_system_rows(backup_ms, pack.rows).await
     }
 

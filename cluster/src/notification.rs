@@ -4,20 +4,26 @@
 //!
 //! Invariant: an event is deleted only after its target accepted it or was removed. Targets do not wait for each other.
 
+mod backlog;
+mod pass;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use onggi_tasks::jobs::count_panic;
+use onggi_types::format::Record;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::backlog::Backlog;
+use self::pass::Pass;
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
 use crate::id::{OwnerKey, UserId};
@@ -93,7 +99,8 @@ pub struct NotificationStatus {
 pub struct NotificationSender {
     metadata: MetadataClient,
     link: Arc<dyn NotificationLink>,
-    status: Arc<Mutex<NotificationStatus>>,
+    /// The backlog of each target as of the last check, by its name.
+    backlogs: Arc<Mutex<BTreeMap<String, Backlog>>>,
     /// State of each target, by its name.
     targets: Arc<Mutex<HashMap<String, Arc<TargetState>>>>,
 }
@@ -103,6 +110,10 @@ struct TargetState {
     permits: Semaphore,
     /// The current pause of the target, if any.
     pause: Mutex<Option<TargetPause>>,
+    /// The mean size of the events in the last page.
+    event_bytes: AtomicU64,
+    /// The number of events that were discarded because the target has no record.
+    discarded: AtomicU64,
 }
 
 struct TargetPause {
@@ -116,21 +127,34 @@ struct TargetPause {
 type EventQueueId = (UserId, String, OwnerKey);
 
 /// Result of sending a page of events.
+#[derive(Default)]
 pub struct PageResult {
     /// The clocks of the events that were accepted.
     pub clocks: Vec<u64>,
     /// Why some events were not accepted. Empty if all were.
     pub problem: String,
+    /// Whether the problem holds for all events, so that it is useless to try later ones.
+    pub is_unavailable: bool,
 }
 
 impl NotificationSender {
     pub fn new(metadata: MetadataClient, link: Arc<dyn NotificationLink>) -> Self {
-        Self { metadata, link, status: Arc::default(), targets: Arc::default() }
+        Self { metadata, link, backlogs: Arc::default(), targets: Arc::default() }
     }
 
     /// Returns the numbers as of the last check.
     pub fn status(&self) -> NotificationStatus {
-        *self.status.lock()
+        let mut status = NotificationStatus::default();
+        for backlog in self.backlogs.lock().values() {
+            status.waiting += backlog.waiting;
+            status.dropped += backlog.dropped;
+        }
+        status
+    }
+
+    /// Returns the backlog of each target in the groups that this node leads, as of the last check.
+    pub fn backlogs(&self) -> BTreeMap<String, Backlog> {
+        self.backlogs.lock().clone()
     }
 
     /// Sends events until `stop`. It can be cancelled at any point: events that were sent but not yet deleted are sent
@@ -174,7 +198,7 @@ impl NotificationSender {
     /// Returns the queues that have waiting events, in the groups that this node leads, and updates the status.
     async fn find_waiting_queues(&self, users: &[(UserId, RangeRecord)]) -> Vec<EventQueueId> {
         let mut queues = Vec::new();
-        let mut status = NotificationStatus::default();
+        let mut backlogs: BTreeMap<String, Backlog> = BTreeMap::new();
         let mut led = Vec::new();
         for (user, keys) in users {
             let parts = self.metadata.parts(*keys).into_iter();
@@ -184,8 +208,8 @@ impl NotificationSender {
             match self.metadata.read(Route::Owner(part.first), move |view| counts_in(view, part)).await {
                 Ok(targets) => {
                     for (owner, target, counts) in targets {
-                        status.waiting += counts.waiting;
-                        status.dropped += counts.dropped;
+                        let event_bytes = self.target_state(&target).event_bytes.load(Ordering::Relaxed);
+                        backlogs.entry(target.clone()).or_default().add(&counts, event_bytes);
                         if counts.waiting > 0 {
                             queues.push((user, target, owner));
                         }
@@ -194,7 +218,9 @@ impl NotificationSender {
                 Err(error) => tracing::debug!(%error, user = user.0, "could not read which events are waiting"),
             }
         }
-        let before = std::mem::replace(&mut *self.status.lock(), status);
+        let before = self.status();
+        backlog::update(&mut self.backlogs.lock(), backlogs);
+        let status = self.status();
         if status.dropped.leading_zeros() < before.dropped.leading_zeros() {
             tracing::warn!(
                 total = status.dropped,
@@ -211,66 +237,108 @@ impl NotificationSender {
         }
     }
 
-    /// Sends the events of one queue until none are waiting, or another node leads the group.
+    /// Sends the events of one queue until none are waiting, or another node leads the group. One pass sends each new
+    /// event once. While it has left refused events behind, a second pass tries those again, and takes the place of the
+    /// first when it reaches the end. So refused events, however many, hold up only their own keys.
     async fn try_drain_queue(&self, queue: &EventQueueId) -> Result<()> {
+        let mut front = Pass::default();
+        let mut retry = Pass::default();
+        let mut retry_at = Instant::now();
         let mut pause = PAUSE_MIN;
         let mut known_problem = String::new();
-        let mut first_clock = 0;
         while self.metadata.leads(queue.2) {
-            let Some(result) = self.send_page(queue, &mut first_clock).await? else { break };
-            let is_stuck = result.clocks.is_empty();
-            let problem = result.problem.clone();
-            if known_problem.is_empty() && !problem.is_empty() {
-                tracing::warn!(
-                    name = queue.1,
-                    why = problem,
-                    "a notification target does not accept events; they wait"
-                );
+            if !front.holds_keys() {
+                retry_at = Instant::now() + PAUSE_MIN;
             }
-            if !is_stuck || problem != known_problem {
-                self.commit_page_result(queue, result).await?;
+            let is_retry = front.holds_keys() && Instant::now() >= retry_at;
+            let Some(result) = self.send_page(queue, if is_retry { &mut retry } else { &mut front }).await? else {
+                if is_retry {
+                    front = std::mem::take(&mut retry);
+                } else if front.holds_keys() {
+                    tokio::time::sleep_until(retry_at.min(Instant::now() + INTERVAL)).await;
+                } else if known_problem.is_empty() {
+                    break;
+                } else {
+                    return self.settle(queue, Vec::new(), String::new()).await;
+                }
+                continue;
+            };
+            let has_progress = !result.clocks.is_empty();
+            let has_failed = !result.problem.is_empty();
+            if has_failed && known_problem.is_empty() {
+                let why = &result.problem;
+                tracing::warn!(name = queue.1, why, "a notification target does not accept events; they wait");
             }
-            if !problem.is_empty() {
+            let problem = if has_failed || !front.holds_keys() { result.problem } else { known_problem.clone() };
+            if has_progress || problem != known_problem {
+                self.settle(queue, result.clocks, problem.clone()).await?;
+            }
+            known_problem = problem;
+            if has_progress && (is_retry || !front.holds_keys()) {
+                pause = PAUSE_MIN;
+            }
+            if result.is_unavailable {
                 // Do not wait for the whole of a long pause, because an operator may set the target again.
                 let remaining = self.target_state(&queue.1).pause_remaining().min(PAUSE_MAX);
                 tokio::time::sleep(pause.max(remaining)).await;
+                pause = (pause * 2).min(PAUSE_MAX);
+            } else if has_failed && is_retry {
+                retry_at = Instant::now() + pause;
+                pause = (pause * 2).min(PAUSE_MAX);
+            } else if has_failed && !has_progress {
+                tokio::time::sleep(PAUSE_MIN).await;
             }
-            pause = if is_stuck { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
-            known_problem = problem;
         }
         Ok(())
     }
 
-    /// Sends the page of a queue that begins at `first_clock`. Returns `None` if no events are waiting.
-    async fn send_page(
-        &self,
-        (user, target, owner): &EventQueueId,
-        first_clock: &mut u64,
-    ) -> Result<Option<PageResult>> {
+    /// Sends the next page of a pass. Returns `None` at the end of the queue.
+    async fn send_page(&self, (user, target, owner): &EventQueueId, pass: &mut Pass) -> Result<Option<PageResult>> {
         let user = *user;
         let owner = *owner;
         let name = target.clone();
-        let from = *first_clock;
+        let from = pass.next_clock();
         let read = move |view: &dyn MetadataView| notification::query::events_from(view, owner, &name, from, PAGE);
-        let events = self.metadata.read(Route::Owner(owner), read).await?;
-        let Some((oldest, _)) = events.first() else { return Ok(None) };
-        let is_broker = notification::is_broker_id(target);
-        if is_broker {
-            // In a long queue, a scan from the start would have to skip millions of deleted rows.
-            *first_clock = *oldest;
+        let rows = self.metadata.read(Route::Owner(owner), read).await?;
+        if rows.is_empty() {
+            return Ok(None);
         }
+        let state = self.target_state(target);
+        let bytes: usize = rows.iter().map(|(_, record)| record.to_bytes().len()).sum();
+        state.event_bytes.store((bytes / rows.len()) as u64, Ordering::Relaxed);
+        let mut events: Vec<Event> = rows.into_iter().map(|(clock, record)| Event { user, clock, record }).collect();
+        let page = pass.select(&mut events);
+        let result = if events.is_empty() { PageResult::default() } else { self.deliver(target, events).await? };
+        pass.advance(&page, &result);
+        Ok(Some(result))
+    }
+
+    async fn deliver(&self, name: &str, events: Vec<Event>) -> Result<PageResult> {
         // Read the target after its events: it is recorded before a rule can refer to it, so if it is missing, it was
         // removed.
-        let name = target.clone();
-        let read = move |view: &dyn MetadataView| notification::query::notification_target(view, &name);
-        let Some(target) = self.metadata.read(Route::System, read).await? else {
-            let clocks = events.into_iter().map(|(clock, _)| clock).collect();
-            return Ok(Some(PageResult { clocks, problem: String::new() }));
-        };
-        let events = events.into_iter().map(|(clock, record)| Event { user, clock, record });
-        let events: Vec<Event> = events.collect();
-        let target = Arc::new(target);
-        Ok(Some(if is_broker { self.link.publish(target, events).await } else { self.send(target, events).await }))
+        let wanted = name.to_owned();
+        let read = move |view: &dyn MetadataView| notification::query::notification_target(view, &wanted);
+        Ok(match self.metadata.read(Route::System, read).await? {
+            Some(target) if notification::is_broker_id(name) => self.link.publish(Arc::new(target), events).await,
+            Some(target) => self.send(Arc::new(target), events).await,
+            None => self.discard(name, &events),
+        })
+    }
+
+    /// Gives up the events of a removed target, and logs a warning each time their number has doubled.
+    fn discard(&self, name: &str, events: &[Event]) -> PageResult {
+        let before = self.target_state(name).discarded.fetch_add(events.len() as u64, Ordering::Relaxed);
+        let total = before + events.len() as u64;
+        if total.leading_zeros() < before.leading_zeros() {
+            let bucket = events.last().map(|event| event.record.bucket.as_str());
+            tracing::warn!(
+                name,
+                bucket,
+                total,
+                "events were discarded because their target was removed; add it again, or change the bucket's rules"
+            );
+        }
+        PageResult { clocks: events.iter().map(|event| event.clock).collect(), ..PageResult::default() }
     }
 
     async fn send(&self, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> PageResult {
@@ -285,7 +353,7 @@ impl NotificationSender {
             for event in events {
                 let _permit = state.permits.acquire().await;
                 if let Some(problem) = state.pause_reason(&target) {
-                    return PageResult { clocks, problem };
+                    return PageResult { clocks, problem, is_unavailable: true };
                 }
                 if is_unavailable.load(Ordering::Relaxed) {
                     break;
@@ -312,16 +380,18 @@ impl NotificationSender {
                                 "a notification target refuses all events; set it again to resume"
                             );
                         }
+                        is_unavailable.store(true, Ordering::Relaxed);
                         state.pause(&target, &reason, None);
                         reason
                     }
                 };
-                return PageResult { clocks, problem };
+                return PageResult { clocks, problem, is_unavailable: is_unavailable.load(Ordering::Relaxed) };
             }
-            PageResult { clocks, problem: String::new() }
+            PageResult { clocks, ..PageResult::default() }
         });
         let all = stream::iter(in_order).buffer_unordered(SENDS_PER_PAGE_MAX);
-        all.fold(PageResult { clocks: Vec::new(), problem: String::new() }, async |mut all, result| {
+        all.fold(PageResult::default(), async |mut all, result| {
+            all.is_unavailable |= result.is_unavailable;
             all.clocks.extend(result.clocks);
             if all.problem.is_empty() {
                 all.problem = result.problem;
@@ -332,15 +402,19 @@ impl NotificationSender {
     }
 
     fn target_state(&self, target: &str) -> Arc<TargetState> {
-        let new = || Arc::new(TargetState { permits: Semaphore::new(SENDS_PER_TARGET_MAX), pause: Mutex::default() });
+        let new = || {
+            Arc::new(TargetState {
+                permits: Semaphore::new(SENDS_PER_TARGET_MAX),
+                pause: Mutex::default(),
+                event_bytes: AtomicU64::new(0),
+                discarded: AtomicU64::new(0),
+            })
+        };
         self.targets.lock().entry(target.to_owned()).or_insert_with(new).clone()
     }
 
-    async fn commit_page_result(
-        &self,
-        (_, target, owner): &EventQueueId,
-        PageResult { clocks, problem }: PageResult,
-    ) -> Result<()> {
+    /// Deletes the events with these clocks, and stores why others wait.
+    async fn settle(&self, (_, target, owner): &EventQueueId, clocks: Vec<u64>, problem: String) -> Result<()> {
         let change = OwnerChange::SettleEvents(SettleEvents { target: target.clone(), clocks, problem });
         self.metadata.commit(Change::Owner { owner: *owner, change }).await.map(drop)
     }

@@ -25,6 +25,7 @@ use crate::key::{
 };
 use crate::lifecycle::LifecycleMarkRecord;
 use crate::master_keys::MasterKeysRecord;
+use crate::notification::{NotificationTargetRecord, is_broker_id};
 use crate::object::command::NewContent;
 use crate::object::external::{ExternalBodyRecord, ExternalTotals};
 use crate::object::{Compression, Content, references};
@@ -133,9 +134,18 @@ pub fn is_backed_up(key: &[u8]) -> Result<bool> {
     Ok(matches!(key::parse(key)?.table().backup, Backup::Copied | Backup::WithKey))
 }
 
-/// Returns whether the record under this key is restored only into a cluster with the backup's master key.
-pub fn needs_master_key(key: &[u8]) -> bool {
-    key::parse(key).is_ok_and(|key| key.table().backup == Backup::WithKey)
+/// Returns what is restored of a row in a cluster that lacks the backup's master key. A broker loses only its options,
+/// because the events of a target without a record are discarded.
+pub fn without_master_key(row: StoredRow) -> Option<StoredRow> {
+    match key::parse(&row.key) {
+        Ok(Key::System(SystemKey::NotificationTarget { name })) if is_broker_id(&name) => {
+            let target: NotificationTargetRecord = format::Record::from_bytes(&row.value).ok()?;
+            let target = NotificationTargetRecord { sealed_token: Bytes::new(), ..target };
+            Some(StoredRow { key: row.key, value: format::Record::to_bytes(&target) })
+        }
+        Ok(key) if key.table().backup == Backup::WithKey => None,
+        _ => Some(row),
+    }
 }
 
 // ---- queries ----

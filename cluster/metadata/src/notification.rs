@@ -19,7 +19,7 @@ const WEBHOOK: &str = "webhook";
 /// The kinds of targets besides webhooks, as they are written at the end of an ARN.
 pub const BROKER_KINDS: [&str; 5] = ["amqp", "kafka", "mqtt", "nats", "redis"];
 
-/// The events of reads. They are not recorded: the node that served the read sends them.
+/// The events of reads. The node that served the read sends them to a webhook, or queues them for a broker.
 pub const OBJECT_GET: &str = "s3:ObjectAccessed:Get";
 pub const OBJECT_HEAD: &str = "s3:ObjectAccessed:Head";
 
@@ -255,7 +255,7 @@ pub struct EventRecord {
     /// `None` if no request has caused the event, or if an older release has recorded it.
     #[since(level = 4)]
     pub request: Option<EventRequest>,
-    /// Set if a rule with MinIO's meaning has asked for the event.
+    /// Set if a rule with MinIO's meaning has asked for the event, and for a `ReportedEvent`, which has no kind.
     #[since(level = 4)]
     pub minio: Option<MinioEvent>,
     /// Set for the events in `EventKind::OF_CLASSES`.
@@ -311,6 +311,50 @@ pub struct EventCounts {
 pub struct SetNotifications {
     pub bucket: BucketId,
     pub notifications: NotificationRecord,
+}
+
+/// Adds events to the end of a target's queue.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct QueueEvents {
+    pub target: String,
+    pub events: Vec<ReportedEvent>,
+}
+
+/// An event that no command records by itself, such as that of a read. The fields are those of `EventRecord`.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct ReportedEvent {
+    /// Like `s3:ObjectAccessed:Get`.
+    pub name: String,
+    pub time_ms: u64,
+    pub rule: String,
+    pub bucket: String,
+    pub key: String,
+    pub version: Option<VersionId>,
+    pub alias: Option<VersionAlias>,
+    pub bytes: u64,
+    pub etag: Option<ETag>,
+    pub request: Option<EventRequest>,
+    /// Set if events have MinIO's form.
+    pub headers: Option<ObjectHeaders>,
+}
+
+impl From<ReportedEvent> for EventRecord {
+    fn from(event: ReportedEvent) -> Self {
+        Self {
+            kind: EventKind::default(),
+            time_ms: event.time_ms,
+            rule: event.rule,
+            bucket: event.bucket,
+            key: event.key,
+            version: event.version,
+            bytes: Some(event.bytes),
+            etag: event.etag,
+            alias: event.alias,
+            request: event.request,
+            minio: Some(MinioEvent { name: event.name, headers: event.headers }),
+            class: None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

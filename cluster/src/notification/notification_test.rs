@@ -141,6 +141,46 @@ async fn neither_an_event_nor_a_target_holds_up_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn more_than_a_page_of_refused_events_holds_up_only_their_keys() {
+    let engine = TestEngine::new();
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
+    let receivers = Arc::new(Receivers::default());
+    let refused: Vec<String> = (0..PAGE + 10).map(|number| format!("left/bad/{number}")).collect();
+    receivers.refused_keys.lock().extend(refused.iter().cloned().chain(["left/later".to_owned()]));
+    put(&cluster, bucket, &refused.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    put(&cluster, bucket, &["left/later", "left/good"]).await;
+    let (sender, stop) = send(&cluster, &receivers);
+    until("the event behind them", async || receivers.has("left left/good")).await;
+    receivers.refused_keys.lock().remove("left/later");
+    until("a refused event behind them", async || receivers.has("left left/later")).await;
+    until("the backlog", async || {
+        let backlog = sender.backlogs().remove("left").unwrap_or_default();
+        backlog.waiting == refused.len() as u64 && backlog.bytes > backlog.waiting && backlog.stuck_since.is_some()
+    })
+    .await;
+    receivers.refused_keys.lock().clear();
+    until("all of it", async || counts(&cluster, "left").await == EventCounts::default()).await;
+    assert_eq!(receivers.taken.lock().len(), refused.len() + 2);
+    stop.cancel();
+}
+
+#[test]
+fn a_pass_leaves_out_a_refused_key_and_waits_for_an_unavailable_target() {
+    let events = events_of(UserId(1));
+    let mut pass = Pass::default();
+    let page = pass.select(&mut events[..3].to_vec());
+    pass.advance(&page, &PageResult { clocks: vec![0, 2], problem: "away".to_owned(), is_unavailable: true });
+    assert_eq!((pass.next_clock(), pass.holds_keys()), (1, false));
+
+    let page = pass.select(&mut events[1..2].to_vec());
+    pass.advance(&page, &PageResult { problem: "refused".to_owned(), ..PageResult::default() });
+    let mut same_key = vec![Event { clock: 7, ..events[1].clone() }];
+    let page = pass.select(&mut same_key);
+    pass.advance(&page, &PageResult::default());
+    assert_eq!((same_key, pass.next_clock(), pass.holds_keys()), (Vec::new(), 8, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_target_gets_the_backoff_that_it_asks_for() {
     let engine = TestEngine::new();
     let (cluster, bucket) = cluster_with_notifications(&engine).await;

@@ -178,6 +178,7 @@ impl NotificationLink for Webhooks {
             let confirmed = events.iter().zip(is_confirmed).filter(|(_, is_confirmed)| *is_confirmed);
             PageResult {
                 clocks: confirmed.map(|(event, _)| event.clock).collect(),
+                is_unavailable: problem.is_some(),
                 problem: problem.unwrap_or_default(),
             }
         })

@@ -1,5 +1,5 @@
 //! Notifications: the rules of a bucket, and a row for each event that a rule asks for.
-//! Cost: SettleEvents is linear in its events, and deleting a spread bucket in those that wait.
+//! Cost: QueueEvents and SettleEvents are linear in their events, and deleting a spread bucket in those that wait.
 //! Invariant: the row is written in the same batch as the change that it reports.
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::id::OwnerKey;
 use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
 use crate::notification::{
     ClassEvent, EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, NotificationTargetRecord,
-    SetNotifications, SettleEvents, is_broker_id, minio, query,
+    QueueEvents, SetNotifications, SettleEvents, is_broker_id, minio, query,
 };
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
@@ -34,6 +34,29 @@ fn has_room(target: &str, waiting: u64, event: &EventRecord) -> bool {
     is_broker_id(target)
         && waiting < BROKER_WAITING_MAX
         && waiting * (event.to_bytes().len() as u64) < BROKER_WAITING_BYTES_MAX
+}
+
+/// Adds an event to the end of a queue, or counts it as dropped if the queue is full.
+fn append(draft: &mut Draft<'_>, space: OwnerSpace, target: &str, event: &EventRecord) -> Result<()> {
+    let counts_key = space.event_counts(target);
+    let mut counts: EventCounts = draft.get(&counts_key)?.unwrap_or_default();
+    if has_room(target, counts.waiting, event) {
+        counts.waiting += 1;
+        let clock = draft.next_clock();
+        draft.put(space.event(target, clock), event);
+    } else {
+        counts.dropped += 1;
+    }
+    draft.put(counts_key, &counts);
+    Ok(())
+}
+
+/// The bucket need not exist any more, because events outlive their bucket.
+pub(crate) fn queue_reported(draft: &mut Draft<'_>, owner: OwnerKey, queue: &QueueEvents) -> Decision<Outcome> {
+    for event in &queue.events {
+        append(draft, OwnerSpace(owner), &queue.target, &EventRecord::from(event.clone()))?;
+    }
+    Ok(Outcome::Done)
 }
 
 /// Replaces the rules. Refused for a drive's bucket, whose changes the drive's own feed reports.
@@ -194,10 +217,7 @@ impl BucketDraft<'_, '_> {
         record: Option<&VersionRecord>,
     ) -> Result<()> {
         let is_minio = self.record.has_minio_notifications;
-        let space = OwnerSpace(self.space.owner);
         for (target, rule) in self.notifications.recipients(is_minio, name, key) {
-            let counts_key = space.event_counts(target);
-            let mut counts: EventCounts = self.draft.get(&counts_key)?.unwrap_or_default();
             let object = record.and_then(|record| match &record.kind {
                 VersionKind::Object(object) => Some(object),
                 VersionKind::DeleteMarker => None,
@@ -221,14 +241,7 @@ impl BucketDraft<'_, '_> {
                 }),
                 class,
             };
-            if has_room(target, counts.waiting, &event) {
-                counts.waiting += 1;
-                let clock = self.draft.next_clock();
-                self.draft.put(space.event(target, clock), &event);
-            } else {
-                counts.dropped += 1;
-            }
-            self.draft.put(counts_key, &counts);
+            append(self.draft, OwnerSpace(self.space.owner), target, &event)?;
         }
         Ok(())
     }
