@@ -2,6 +2,7 @@
 
 pub mod dropbox;
 pub mod google;
+pub mod spaces;
 pub mod tus;
 pub mod webdav;
 pub mod wopi;

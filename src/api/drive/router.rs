@@ -34,6 +34,7 @@ pub struct DriveApi {
     services: Services,
     cursors: CursorKey,
     shared_cursors: CursorKey,
+    member_cursors: SealKey,
     uploads: SealKey,
     temporary_links: SealKey,
     searches: SealKey,
@@ -60,6 +61,7 @@ impl DriveApi {
             services,
             cursors: CursorKey::derive(master_key),
             shared_cursors: CursorKey::derive_shared(master_key),
+            member_cursors: SealKey::derive(master_key, "onggi member cursor v1"),
             uploads: SealKey::derive_lasting(master_key, "onggi presigned upload v1"),
             temporary_links: SealKey::derive(master_key, "onggi temporary link v1"),
             searches: SealKey::derive(master_key, "onggi search v1"),
@@ -109,6 +111,15 @@ impl DriveApi {
 
     pub(crate) fn cursors(&self) -> &CursorKey {
         &self.cursors
+    }
+
+    pub(crate) fn shared_cursors(&self) -> &CursorKey {
+        &self.shared_cursors
+    }
+
+    /// Returns the key that seals the cursor of a space together with the member who got it.
+    pub(crate) fn member_cursors(&self) -> &SealKey {
+        &self.member_cursors
     }
 
     /// Returns the cursor key for an actor. Cursors of a user's own drive are not valid in shared folders, and vice

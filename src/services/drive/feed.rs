@@ -331,7 +331,8 @@ pub enum EntryState {
     },
     /// The entry itself was deleted.
     Trashed(TrashRecord),
-    /// Deleted permanently, or with the folder that it was in.
+    /// Deleted permanently, or with the folder that it was in. For a viewer, who does not see the trash, any deleted
+    /// entry.
     Gone(EntryId),
 }
 
@@ -350,6 +351,7 @@ impl DriveService {
         position: Position,
         limit: usize,
     ) -> Result<EntryChangesPage> {
+        check_whole_tree(actor)?;
         let after = changes_seq(&position)?;
         let page = self.next_page(actor, position, limit).await?;
         let until = changes_seq(&page.next)?;
@@ -360,11 +362,11 @@ impl DriveService {
         };
         let changed: Vec<EntryId> = page.items.iter().map(entry_of).filter(|entry| seen.insert(*entry)).collect();
         let states = self
-            .read(actor, move |view, tree| {
-                let Some(trashed) = trashed_between(view, tree, after, until)? else { return Ok(None) };
+            .read_within(actor, move |view, scope| {
+                let Some(trashed) = trashed_between(view, scope.tree, after, until)? else { return Ok(None) };
                 let others = trashed.into_iter().filter(|entry| !seen.contains(entry));
                 let entries = changed.iter().copied().chain(others);
-                entries.map(|entry| entry_state(view, tree, entry)).collect::<ClusterResult<Vec<_>>>().map(Some)
+                entries.map(|entry| entry_state(view, scope, entry)).collect::<ClusterResult<Vec<_>>>().map(Some)
             })
             .await?;
         let states = states.ok_or(Error::CursorReset)?;
@@ -372,8 +374,14 @@ impl DriveService {
     }
 
     pub async fn entry_state(&self, actor: &Actor, entry: EntryId) -> Result<EntryState> {
-        self.read(actor, move |view, tree| entry_state(view, tree, entry)).await
+        check_whole_tree(actor)?;
+        self.read_within(actor, move |view, scope| entry_state(view, scope, entry)).await
     }
+}
+
+/// Refuses the member of a single folder, because states have paths and parents from the whole tree.
+fn check_whole_tree(actor: &Actor) -> Result<()> {
+    if actor.has_whole_tree() { Ok(()) } else { Err(Error::Refused(Refusal::RoleForbids)) }
 }
 
 fn changes_seq(position: &Position) -> Result<u64> {
@@ -405,9 +413,13 @@ fn trashed_between(
     Ok(None)
 }
 
-fn entry_state(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> ClusterResult<EntryState> {
+fn entry_state(view: &dyn MetadataView, scope: &TreeScope, entry: EntryId) -> ClusterResult<EntryState> {
+    let tree = scope.tree;
     if let Some(found) = tree::query::find(view, tree, &At::Entry(entry))? {
         return Ok(EntryState::Live { parent: found.route.folder(), entry: found.into() });
+    }
+    if !scope.can_edit() {
+        return Ok(EntryState::Gone(entry));
     }
     let item = match tree::query::entry_location(view, tree, entry)? {
         EntryLocation::Trashed { seq } => tree::query::trash_item(view, tree, seq)?,

@@ -7,6 +7,7 @@ mod batch;
 mod download;
 mod entries;
 mod list_folder;
+mod namespaces;
 mod route_error;
 mod sharing;
 mod upload;
@@ -50,6 +51,8 @@ pub fn router() -> Router<DriveApi> {
         .route("/2/sharing/modify_shared_link_settings", post(sharing::modify))
         .route("/2/sharing/revoke_shared_link", post(sharing::revoke))
         .route("/2/sharing/share_folder", post(sharing::share_folder))
+        .route("/2/sharing/list_folders", post(namespaces::list_folders))
+        .route("/2/sharing/list_folders/continue", post(namespaces::list_folders_continue))
         .route("/2/files/list_folder", post(list_folder::list_folder))
         .route("/2/files/list_folder/continue", post(list_folder::list_folder_continue))
         .route("/2/files/list_folder/get_latest_cursor", post(list_folder::get_latest_cursor))

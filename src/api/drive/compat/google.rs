@@ -1,7 +1,8 @@
-//! The Google Drive API (Drive v3: files, revisions and changes), for clients that were written for it.
+//! The Google Drive API (Drive v3: files, revisions, changes and drives), for clients that were written for it.
 
 pub mod argument;
 pub mod changes;
+pub mod drives;
 pub mod files;
 pub mod google_error;
 pub mod google_metadata;
@@ -14,7 +15,7 @@ use http::{HeaderMap, Uri};
 use onggi_web_middleware::routes::{any, delete, get, patch, post, put};
 use serde_json::{Value, json};
 
-use crate::compat::google::google_error::Result;
+use crate::compat::google::google_error::{Result, not_implemented};
 use crate::error::DriveError;
 use crate::operations::resume_upload;
 use crate::request;
@@ -30,11 +31,13 @@ pub fn router() -> Router<DriveApi> {
         .route("/upload/drive/v3/sessions/{session}", put(uploads::resume).merge(delete(resume_upload::cancel_upload)))
         .route("/drive/v3/changes/startPageToken", get(changes::start_page_token))
         .route("/drive/v3/changes", get(changes::list))
+        .route("/drive/v3/drives", get(drives::list).merge(post(not_implemented)))
+        .route("/drive/v3/drives/{id}", get(drives::get).merge(patch(not_implemented)).merge(delete(not_implemented)))
         .route("/drive/v3/files", get(files::list).merge(post(files::create_or_list)))
         .route("/drive/v3/files/{id}", get(files::get).merge(patch(files::update)).merge(delete(files::delete)))
         .route("/drive/v3/files/{id}/revisions", get(revisions::list))
         .route("/drive/v3/files/{id}/revisions/{rev}", get(revisions::get).merge(patch(revisions::update)))
-        .route("/drive/v3/{*other}", any(google_error::not_implemented))
+        .route("/drive/v3/{*other}", any(not_implemented))
 }
 
 // `GET /discovery/v1/apis/drive/v3/rest`: the document from which google-api-python-client builds its methods. It
@@ -65,6 +68,7 @@ mod tests {
             ("files", ["list", "get", "create", "update", "delete"].as_slice()),
             ("revisions", &["list", "get", "update"]),
             ("changes", &["getStartPageToken", "list"]),
+            ("drives", &["list", "get"]),
         ] {
             for method in methods {
                 assert!(document["resources"][resource]["methods"][method]["path"].is_string(), "{resource}.{method}");

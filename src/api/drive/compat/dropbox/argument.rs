@@ -4,8 +4,8 @@
 use std::sync::LazyLock;
 
 use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Request};
+use http::Extensions;
 use http::request::Parts;
-use http::{Extensions, HeaderMap};
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::actor::Actor;
@@ -15,54 +15,34 @@ use serde_json::{Value, json};
 
 use crate::arguments::Arguments;
 use crate::compat::dropbox::entries;
-use crate::compat::dropbox::route_error::{RouteError, tag, tagged};
+use crate::compat::dropbox::route_error::RouteError;
+use crate::compat::spaces::FileId;
 use crate::error::DriveError;
+use crate::request;
 use crate::router::DriveApi;
-use crate::{request, text_form};
 
 const ARGUMENT: &str = "dropbox-api-arg";
-const PATH_ROOT: &str = "dropbox-api-path-root";
 /// The headers by which programs of a Dropbox team act for other users.
 const SELECT: [&str; 2] = ["dropbox-api-select-user", "dropbox-api-select-admin"];
 
 static ARGUMENTS: LazyLock<Arguments> = LazyLock::new(|| Arguments::new(include_str!("arguments.toml")));
 
-/// The caller, in their own drive. Authentication errors have the form that makes an SDK use its refresh token.
+/// The caller, in their own drive, for the routes that concern no files. Authentication errors have the form that makes
+/// an SDK use its refresh token.
 pub struct OwnDrive(pub Actor);
 
 impl FromRequestParts<DriveApi> for OwnDrive {
     type Rejection = RouteError;
 
     async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> Result<Self, RouteError> {
-        match request::OwnDrive::from_request_parts(parts, api).await {
-            Ok(request::OwnDrive(actor)) => {
-                check_namespace(&parts.headers, &actor)?;
-                Ok(Self(actor))
-            }
-            Err(refused) => Err(DriveError::from(refused).into()),
+        let own = request::OwnDrive::from_request_parts(parts, api).await.map_err(DriveError::from)?;
+        // Ignoring these headers would change the caller's drive instead of the other user's.
+        if SELECT.iter().any(|select| parts.headers.contains_key(*select)) {
+            return Err(
+                DriveError::invalid("acting for other users is not supported: use the token of the user").into()
+            );
         }
-    }
-}
-
-/// Refuses requests that name a tree other than the caller's, so that they do not change the caller's tree by mistake.
-fn check_namespace(headers: &HeaderMap, actor: &Actor) -> Result<(), RouteError> {
-    if SELECT.iter().any(|select| headers.contains_key(*select)) {
-        return Err(DriveError::invalid("teams are not supported: use the token of the user").into());
-    }
-    let Some(root) = headers.get(PATH_ROOT) else { return Ok(()) };
-    let root: Value = serde_json::from_slice(root.as_bytes())
-        .map_err(|_| DriveError::invalid("Dropbox-API-Path-Root must be JSON, like `{\".tag\": \"home\"}`"))?;
-    let own_namespace = actor.principal.user.0.to_string();
-    let kind = root.get(".tag").unwrap_or(&root).as_str().unwrap_or_default();
-    match kind {
-        "home" => Ok(()),
-        "root" | "namespace_id" if root.get(kind).and_then(Value::as_str) == Some(&own_namespace) => Ok(()),
-        "root" => {
-            let info =
-                json!({ ".tag": "user", "root_namespace_id": own_namespace, "home_namespace_id": own_namespace });
-            Err(RouteError::PathRoot(tagged("invalid_root", info)))
-        }
-        _ => Err(RouteError::PathRoot(tag("no_permission"))),
+        Ok(Self(own.0))
     }
 }
 
@@ -104,33 +84,31 @@ fn parse<T: DeserializeOwned>(route: &Extensions, bytes: &[u8]) -> Result<T, Rou
 }
 
 /// Parses the target of a read: an entry by path or ID, or the revision that `rev:…` names.
-pub fn parse_read_target(path: &str) -> Result<(At, Option<u64>), DriveError> {
+pub fn parse_read_target(actor: &Actor, path: &str) -> Result<(At, Option<u64>), DriveError> {
     match path.strip_prefix("rev:") {
         Some(text) => {
             let no_such = || DriveError::not_found("there is no such revision");
             let (entry, rev) = entries::parse_rev(text).ok_or_else(no_such)?;
             Ok((At::Entry(entry), Some(rev)))
         }
-        None => Ok((at(path)?, None)),
+        None => Ok((at(actor, path)?, None)),
     }
 }
 
 /// Parses a path or an ID. The empty path is the root.
-pub fn at(path: &str) -> Result<At, DriveError> {
-    match path {
-        "" => Ok(At::Entry(EntryId::ROOT)),
-        path => match text_form::parse_entry_id(path) {
-            Some(id) => Ok(At::Entry(id)),
-            None => Ok(At::Path(name::tree_path(path)?)),
-        },
+pub fn at(actor: &Actor, path: &str) -> Result<At, DriveError> {
+    if path.is_empty() {
+        return Ok(At::Entry(EntryId::ROOT));
     }
+    let Some(id) = FileId::parse(path) else { return Ok(At::Path(name::tree_path(path)?)) };
+    id.entry_in(actor).map(At::Entry).ok_or_else(|| DriveError::not_found("this ID is of another namespace"))
 }
 
 #[cfg(test)]
 mod tests {
     use crate::arguments::compare::{check, fields};
     use crate::compat::dropbox::argument::*;
-    use crate::compat::dropbox::{batch, download, entries, list_folder, sharing};
+    use crate::compat::dropbox::{batch, download, entries, list_folder, namespaces, sharing};
     use crate::compat::dropbox::{upload, upload_session, users};
 
     #[test]
@@ -178,6 +156,8 @@ mod tests {
                 ("ListSharedLinksArg", fields::<sharing::List>()),
                 ("ModifySharedLinkSettingsArgs", fields::<sharing::Modify>()),
                 ("RevokeSharedLinkArg", fields::<sharing::Url>()),
+                ("ListFoldersArgs", fields::<namespaces::ListFolders>()),
+                ("ListFoldersContinueArg", fields::<namespaces::ListFoldersContinue>()),
             ],
         );
     }

@@ -6,8 +6,9 @@ use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{Argument, OwnDrive};
+use crate::compat::dropbox::argument::Argument;
 use crate::compat::dropbox::entries::{self, Delete, RelocationPath};
+use crate::compat::dropbox::namespaces::Namespace;
 use crate::compat::dropbox::route_error::{self, Result, RouteError, tag, tagged};
 use crate::error::DriveError;
 use crate::router::DriveApi;
@@ -32,14 +33,14 @@ pub struct FolderBatch {
 
 pub async fn delete(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Batch<Delete>>,
 ) -> Result<Json<Value>> {
     check_batch_size(arguments.entries.len())?;
     let mut results = Vec::new();
     for entry in &arguments.entries {
         results.push(match entries::trash(&api, &actor, entry).await {
-            Ok((_, entry)) => json!({ ".tag": "success", "metadata": route_error::entry_metadata(&entry) }),
+            Ok((_, entry)) => json!({ ".tag": "success", "metadata": route_error::entry_metadata(&actor, &entry) }),
             Err(error) => failure_entry(error, |error| error)?,
         });
     }
@@ -48,14 +49,16 @@ pub async fn delete(
 
 pub async fn create_folders(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<FolderBatch>,
 ) -> Result<Json<Value>> {
     check_batch_size(arguments.paths.len())?;
     let mut results = Vec::new();
     for path in &arguments.paths {
         results.push(match entries::make_folder(&api, &actor, path, arguments.autorename).await {
-            Ok(entry) => json!({ ".tag": "success", "metadata": without_tag(route_error::entry_metadata(&entry)) }),
+            Ok(entry) => {
+                json!({ ".tag": "success", "metadata": without_tag(route_error::entry_metadata(&actor, &entry)) })
+            }
             Err(error) => failure_entry(error, |error| error)?,
         });
     }
@@ -64,7 +67,7 @@ pub async fn create_folders(
 
 pub async fn move_entries(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Batch<RelocationPath>>,
 ) -> Result<Json<Value>> {
     relocate(&api, &actor, &arguments, true).await
@@ -72,7 +75,7 @@ pub async fn move_entries(
 
 pub async fn copy_entries(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Batch<RelocationPath>>,
 ) -> Result<Json<Value>> {
     relocate(&api, &actor, &arguments, false).await
@@ -88,7 +91,7 @@ async fn relocate(
     let mut results = Vec::new();
     for relocation in &arguments.entries {
         results.push(match entries::relocate(api, actor, relocation, arguments.autorename, is_move).await {
-            Ok(entry) => json!({ ".tag": "success", "success": route_error::entry_metadata(&entry) }),
+            Ok(entry) => json!({ ".tag": "success", "success": route_error::entry_metadata(actor, &entry) }),
             Err(error) => failure_entry(error, |error| tagged("relocation_error", error))?,
         });
     }

@@ -16,9 +16,11 @@ use onggi_web_middleware::html;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{Argument, HeaderArgument, OwnDrive, at, parse_read_target};
+use crate::compat::dropbox::argument::{Argument, HeaderArgument, at, parse_read_target};
 use crate::compat::dropbox::entries;
+use crate::compat::dropbox::namespaces::Namespace;
 use crate::compat::dropbox::route_error::{self, Result, RouteError, lookup, tag};
+use crate::compat::spaces::{self, space_of};
 use crate::error::{self, DriveError};
 use crate::request::Origin;
 use crate::router::DriveApi;
@@ -33,17 +35,17 @@ pub struct Download {
 
 pub async fn download(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     HeaderArgument(arguments): HeaderArgument<Download>,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let (at, rev_in_path) = parse_read_target(&arguments.path).map_err(lookup("path"))?;
+    let (at, rev_in_path) = parse_read_target(&actor, &arguments.path).map_err(lookup("path"))?;
     let rev = arguments.rev.as_deref().map(entries::rev_number).transpose()?.or(rev_in_path);
     let mut file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
     // Programs compare the hash with that of the bytes that they received.
     api.drive().fill_content_hash(&actor, &file.entry, &mut file.revision).await?;
     let mut response = crate::operations::download::file_response(api.drive(), &file, &headers).await?;
-    if let Some(result) = html::header_value(&route_error::revision_metadata(&file.entry, &file.revision)) {
+    if let Some(result) = html::header_value(&route_error::revision_metadata(&actor, &file.entry, &file.revision)) {
         response.headers_mut().insert(RESULT, result);
     }
     Ok(response)
@@ -58,12 +60,12 @@ pub struct DownloadZip {
 
 pub async fn download_zip(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     HeaderArgument(arguments): HeaderArgument<DownloadZip>,
 ) -> Result<Response> {
-    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let at = at(&actor, &arguments.path).map_err(lookup("path"))?;
     let folder = api.drive().whole_folder(&actor, at, Vec::new()).await.map_err(|error| zip_error(error.into()))?;
-    let result = html::header_value(&json!({ "metadata": route_error::entry_metadata(&folder.entry) }));
+    let result = html::header_value(&json!({ "metadata": route_error::entry_metadata(&actor, &folder.entry) }));
     let mut response = crate::operations::download::zip_response(&api, &actor, folder).await?;
     if let Some(result) = result {
         response.headers_mut().insert(RESULT, result);
@@ -80,7 +82,7 @@ fn zip_error(error: DriveError) -> RouteError {
 
 // `files/get_temporary_link`: a URL by which anybody can download one revision of a file, for a few hours. Invariant:
 // the URL itself contains the revision, the user and the expiry; there is no record of it. It works only while its user
-// is enabled.
+// is enabled, and is a member of the space that has the file.
 
 /// The lifetime of a temporary link, as in Dropbox.
 const LINK_LIFETIME: Duration = Duration::from_secs(4 * 60 * 60);
@@ -93,6 +95,7 @@ pub struct TemporaryLinkArgument {
 #[derive(Deserialize, Serialize)]
 struct Link {
     user: u64,
+    space: Option<u64>,
     entry: u64,
     rev: u64,
     expires: u64,
@@ -100,18 +103,19 @@ struct Link {
 
 pub async fn get_temporary_link(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Origin(origin): Origin,
     Argument(arguments): Argument<TemporaryLinkArgument>,
 ) -> Result<Json<Value>> {
-    let (at, rev) = parse_read_target(&arguments.path).map_err(lookup("path"))?;
+    let (at, rev) = parse_read_target(&actor, &arguments.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
-    let user = actor.principal.user.0;
+    let user = actor.user().0;
+    let space = space_of(&actor).map(|space| space.0);
     let entry = file.entry.record.id.0;
     let expires = api.accounts().latest_time().after(LINK_LIFETIME) / 1000;
-    let link = Link { user, entry, rev: file.revision.rev, expires };
+    let link = Link { user, space, entry, rev: file.revision.rev, expires };
     let sealed = api.temporary_links().seal(&serde_json::to_vec(&link).unwrap_or_default());
-    let mut metadata = route_error::revision_metadata(&file.entry, &file.revision);
+    let mut metadata = route_error::revision_metadata(&actor, &file.entry, &file.revision);
     if let Some(fields) = metadata.as_object_mut() {
         fields.remove(".tag");
     }
@@ -131,7 +135,7 @@ pub async fn send(
     let principal = api.accounts().principal(UserId(link.user), CredentialCheck::none()).await;
     let principal = principal.map_err(AuthError)?.ok_or_else(gone)?;
     ticket::admit(Sender::VisitorOf(principal.user)).await?;
-    let actor = Actor::new(principal, String::new());
+    let actor = spaces::enter(&api, Actor::new(principal, String::new()), link.space.map(UserId)).await?;
     let file = api.drive().file(&actor, At::Entry(EntryId(link.entry)), Some(link.rev)).await?;
     Ok(crate::operations::download::file_response(api.drive(), &file, &headers).await?)
 }

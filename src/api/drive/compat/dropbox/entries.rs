@@ -5,10 +5,12 @@ use axum::extract::State;
 use onggi_cluster::id::{EntryId, VersionId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{MemberRole, TreePath};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{Argument, OwnDrive, at, parse_read_target};
+use crate::compat::dropbox::argument::{Argument, at, parse_read_target};
+use crate::compat::dropbox::namespaces::Namespace;
 use crate::compat::dropbox::route_error::{
     self, Result, RouteError, lookup, lookup_error, tag, tagged, write, write_error,
 };
@@ -43,37 +45,45 @@ pub struct Delete {
 
 pub async fn get_metadata(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<GetMetadata>,
 ) -> Result<Json<Value>> {
-    match parse_read_target(&arguments.path).map_err(lookup("path"))? {
+    match parse_read_target(&actor, &arguments.path).map_err(lookup("path"))? {
         (at, None) => {
             let found = api.drive().entry(&actor, at.clone()).await;
             if let (true, Err(Error::Refused(Refusal::NoSuchEntry)), At::Path(path)) =
                 (arguments.include_deleted, &found, at)
-                && let Some(old_path) = api.drive().find_trashed_path(&actor, path).await?
+                && let Some(old_path) = find_trashed_path(&api, &actor, path).await?
             {
                 return Ok(Json(route_error::deleted_metadata(&old_path)));
             }
             let mut entry = found.map_err(DriveError::from).map_err(lookup("path"))?;
             api.drive().fill_content_hashes(&actor, [&mut entry]).await?;
-            Ok(Json(route_error::entry_metadata(&entry)))
+            Ok(Json(route_error::entry_metadata(&actor, &entry)))
         }
         (at, rev) => {
             let found = api.drive().file(&actor, at, rev).await;
             let mut file = found.map_err(DriveError::from).map_err(lookup("path"))?;
             api.drive().fill_content_hash(&actor, &file.entry, &mut file.revision).await?;
-            Ok(Json(route_error::revision_metadata(&file.entry, &file.revision)))
+            Ok(Json(route_error::revision_metadata(&actor, &file.entry, &file.revision)))
         }
+    }
+}
+
+/// Returns the path of what was deleted from `path`. A viewer of a space does not see the trash.
+async fn find_trashed_path(api: &DriveApi, actor: &Actor, path: TreePath) -> Result<Option<String>> {
+    match api.drive().as_owner(actor.clone(), MemberRole::Editor).await {
+        Err(Error::Refused(Refusal::RoleForbids)) => Ok(None),
+        owner => Ok(api.drive().find_trashed_path(&owner?, path).await?),
     }
 }
 
 pub async fn create_folder(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<CreateFolder>,
 ) -> Result<Json<Value>> {
-    Ok(metadata_response(&make_folder(&api, &actor, &arguments.path, arguments.autorename).await?))
+    Ok(metadata_response(&actor, &make_folder(&api, &actor, &arguments.path, arguments.autorename).await?))
 }
 
 pub async fn make_folder(api: &DriveApi, actor: &Actor, path: &str, autorename: bool) -> Result<Entry> {
@@ -84,17 +94,19 @@ pub async fn make_folder(api: &DriveApi, actor: &Actor, path: &str, autorename: 
 
 pub async fn delete(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Delete>,
 ) -> Result<Json<Value>> {
-    trash(&api, &actor, &arguments).await.map(|(_, entry)| metadata_response(&entry))
+    trash(&api, &actor, &arguments).await.map(|(_, entry)| metadata_response(&actor, &entry))
 }
 
 pub async fn permanently_delete(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Delete>,
 ) -> Result<Json<Value>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Manager).await;
+    let actor = actor.map_err(DriveError::from).map_err(write("path_write"))?;
     if let (Some(trashed), _) = trash(&api, &actor, &arguments).await? {
         api.drive().purge(&actor, trashed).await?;
     }
@@ -103,12 +115,12 @@ pub async fn permanently_delete(
 
 /// Moves an entry to the trash. Returns its number in the trash, and the entry as it was.
 pub async fn trash(api: &DriveApi, actor: &Actor, arguments: &Delete) -> Result<(Option<u64>, Entry)> {
-    let at = at(&arguments.path).map_err(lookup("path_lookup"))?;
+    let at = at(actor, &arguments.path).map_err(lookup("path_lookup"))?;
     let rev = arguments.parent_rev.as_deref().map(rev_number).transpose()?;
     let changed = api.drive().trash_entry(actor, at, rev).await.map_err(|error| {
         let error = DriveError::from(error);
         match (error.code, lookup_error(&error)) {
-            ("stale_revision" | "mass_delete_held", _) => write("path_write")(error),
+            ("stale_revision" | "mass_delete_held" | "denied", _) => write("path_write")(error),
             (_, Some(inner)) => RouteError::Tagged(tagged("path_lookup", inner)),
             _ => RouteError::Other(error),
         }
@@ -139,20 +151,20 @@ impl Relocation {
 
 pub async fn move_entry(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Relocation>,
 ) -> Result<Json<Value>> {
     let (arguments, autorename) = arguments.split();
-    Ok(metadata_response(&relocate(&api, &actor, &arguments, autorename, true).await?))
+    Ok(metadata_response(&actor, &relocate(&api, &actor, &arguments, autorename, true).await?))
 }
 
 pub async fn copy_entry(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Relocation>,
 ) -> Result<Json<Value>> {
     let (arguments, autorename) = arguments.split();
-    Ok(metadata_response(&relocate(&api, &actor, &arguments, autorename, false).await?))
+    Ok(metadata_response(&actor, &relocate(&api, &actor, &arguments, autorename, false).await?))
 }
 
 /// Moves an entry, or copies it if `is_move` is false.
@@ -163,7 +175,7 @@ pub async fn relocate(
     autorename: bool,
     is_move: bool,
 ) -> Result<Entry> {
-    let from = at(&arguments.from_path).map_err(lookup("from_lookup"))?;
+    let from = at(actor, &arguments.from_path).map_err(lookup("from_lookup"))?;
     let to = name::tree_path(&arguments.to_path).map_err(DriveError::from).map_err(write("to"))?;
     let result = if is_move {
         api.drive().move_entry(actor, from, to, autorename).await
@@ -187,8 +199,8 @@ fn relocation_failed(error: DriveError) -> RouteError {
     }
 }
 
-fn metadata_response(entry: &Entry) -> Json<Value> {
-    Json(json!({ "metadata": route_error::entry_metadata(entry) }))
+fn metadata_response(actor: &Actor, entry: &Entry) -> Json<Value> {
+    Json(json!({ "metadata": route_error::entry_metadata(actor, entry) }))
 }
 
 const REVISIONS: usize = 10;
@@ -204,10 +216,10 @@ pub struct ListRevisions {
 
 pub async fn list_revisions(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<ListRevisions>,
 ) -> Result<Json<Value>> {
-    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let at = at(&actor, &arguments.path).map_err(lookup("path"))?;
     let before_rev = arguments.before_rev.as_deref().map(rev_number).transpose()?;
     let limit = arguments.limit.unwrap_or(REVISIONS).clamp(1, REVISIONS_MAX);
     let found = api.drive().revisions(&actor, at, before_rev, limit).await;
@@ -216,7 +228,7 @@ pub async fn list_revisions(
         .revisions
         .iter()
         .map(|revision| {
-            let mut file = route_error::revision_metadata(&found.file.entry, revision);
+            let mut file = route_error::revision_metadata(&actor, &found.file.entry, revision);
             // This is a `FileMetadata`, not a member of a union.
             if let Some(file) = file.as_object_mut() {
                 file.remove(".tag");
@@ -235,18 +247,19 @@ pub struct Restore {
 
 pub async fn restore(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Restore>,
 ) -> Result<Json<Value>> {
-    let at = at(&arguments.path).map_err(lookup("path_lookup"))?;
+    let at = at(&actor, &arguments.path).map_err(lookup("path_lookup"))?;
     let invalid = || RouteError::Tagged(tag("invalid_revision"));
     let rev = rev_number(&arguments.rev).map_err(|_| invalid())?;
     match api.drive().restore(&actor, at, rev).await {
         Ok(mut entry) => {
             api.drive().fill_content_hashes(&actor, [&mut entry]).await?;
-            Ok(Json(route_error::entry_metadata(&entry)))
+            Ok(Json(route_error::entry_metadata(&actor, &entry)))
         }
         Err(Error::Refused(Refusal::NoSuchRevision)) => Err(invalid()),
+        Err(error @ Error::Refused(Refusal::RoleForbids)) => Err(write("path_write")(error.into())),
         Err(error) => Err(lookup("path_lookup")(error.into())),
     }
 }

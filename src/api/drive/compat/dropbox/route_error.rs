@@ -8,10 +8,12 @@ use onggi_cluster::metadata::tree::RevisionRecord;
 use serde_json::{Value, json};
 
 use crate::compat::dropbox::entries;
+use crate::compat::spaces::FileId;
 use crate::error::DriveError;
 use crate::text_form;
 use onggi_observability::access;
 use onggi_services::Error;
+use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::Item;
 use onggi_services::drive::name;
@@ -22,7 +24,7 @@ pub type Result<T> = std::result::Result<T, RouteError>;
 pub enum RouteError {
     /// Answered with 409.
     Tagged(Value),
-    /// Answered with 422: the request names a tree that is not the caller's.
+    /// Answered with 422: the request names a namespace that the caller cannot reach.
     PathRoot(Value),
     /// Not specific to a route: authentication, a malformed request, or a fault of the server.
     Other(DriveError),
@@ -84,7 +86,7 @@ pub fn write_error(error: &DriveError) -> Option<Value> {
         "not_a_file" => conflict("folder"),
         "name_invalid" => Some(tag("disallowed_name")),
         // The SDKs know this error, and programs do not retry it.
-        "mass_delete_held" => Some(tag("no_write_permission")),
+        "mass_delete_held" | "denied" => Some(tag("no_write_permission")),
         "quota_exceeded" => Some(tag("insufficient_space")),
         _ => None,
     }
@@ -145,22 +147,22 @@ impl IntoResponse for RouteError {
 // Metadata as Dropbox's SDKs require it: times without fractions, revisions of at least nine digits.
 
 /// Returns an entry's metadata with a `.tag`, as a member of the union `Metadata`.
-pub fn entry_metadata(entry: &Entry) -> Value {
+pub fn entry_metadata(actor: &Actor, entry: &Entry) -> Value {
     match entry.record.file() {
-        Some(file) => revision_metadata(entry, &file.head),
+        Some(file) => revision_metadata(actor, entry, &file.head),
         None => {
             let mut folder = name_fields(&entry.path);
             folder[".tag"] = json!("folder");
-            folder["id"] = json!(text_form::entry_id(entry.record.id));
+            folder["id"] = json!(FileId::new(actor, entry.record.id).text());
             folder
         }
     }
 }
 
-pub fn revision_metadata(entry: &Entry, revision: &RevisionRecord) -> Value {
+pub fn revision_metadata(actor: &Actor, entry: &Entry, revision: &RevisionRecord) -> Value {
     let mut file = name_fields(&entry.path);
     file[".tag"] = json!("file");
-    file["id"] = json!(text_form::entry_id(entry.record.id));
+    file["id"] = json!(FileId::new(actor, entry.record.id).text());
     file["rev"] = json!(entries::format_rev(entry.record.id, revision.rev));
     file["size"] = json!(revision.bytes);
     file["is_downloadable"] = json!(true);
@@ -173,9 +175,9 @@ pub fn revision_metadata(entry: &Entry, revision: &RevisionRecord) -> Value {
     file
 }
 
-pub fn item_metadata(item: &Item) -> Value {
+pub fn item_metadata(actor: &Actor, item: &Item) -> Value {
     match item {
-        Item::Entry(entry) => entry_metadata(entry),
+        Item::Entry(entry) => entry_metadata(actor, entry),
         Item::Removed { path, .. } => deleted_metadata(path),
     }
 }

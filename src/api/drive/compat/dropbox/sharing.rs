@@ -4,18 +4,20 @@ use axum::Json;
 use axum::extract::State;
 use onggi_cluster::id::LinkId;
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_cluster::metadata::tree::LinkRole;
+use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
 use onggi_formats::reason::Reason;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::compat::dropbox::argument::{Argument, OwnDrive, at};
+use crate::compat::dropbox::namespaces::Namespace;
 use crate::compat::dropbox::route_error::{self, Result, RouteError, lookup, tag, tagged};
 use crate::error::DriveError;
 use crate::operations::links;
 use crate::request::Origin;
 use crate::router::DriveApi;
 use crate::text_form;
+use onggi_services::drive::actor::Actor;
 use onggi_services::drive::shares::{LinkTerms, OwnedLink, ShareError};
 use onggi_services::{Error, Secret};
 
@@ -70,11 +72,12 @@ pub struct Url {
 
 pub async fn create(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Origin(origin): Origin,
     Argument(arguments): Argument<Create>,
 ) -> Result<Json<Value>> {
-    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let actor = as_manager(&api, actor, "access_denied").await?;
+    let at = at(&actor, &arguments.path).map_err(lookup("path"))?;
     let settings = arguments.settings.unwrap_or_default();
     let role = match tag_of(&settings.access) {
         Some("editor") => LinkRole::Edit,
@@ -83,16 +86,18 @@ pub async fn create(
     };
     let created = api.shares().create(&actor, at, role, settings.terms(false)?).await;
     let shared = created.map_err(DriveError::from).map_err(lookup("path"))?;
-    Ok(Json(link_metadata(&shared, &origin)))
+    Ok(Json(link_metadata(&actor, &shared, &origin)))
 }
 
 pub async fn list(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Origin(origin): Origin,
     Argument(arguments): Argument<List>,
 ) -> Result<Json<Value>> {
-    let mut entry_filter = arguments.path.as_deref().map(at).transpose().map_err(lookup("path"))?;
+    let actor = as_manager(&api, actor, "permission_denied").await?;
+    let mut entry_filter =
+        arguments.path.as_deref().map(|path| at(&actor, path)).transpose().map_err(lookup("path"))?;
     let after = arguments.cursor.as_deref().map(links::link_id).transpose()?;
     let mut target_path = None;
     if arguments.direct_only != Some(true)
@@ -108,7 +113,7 @@ pub async fn list(
         let entry = shared.entry.as_ref();
         entry.is_some_and(|entry| target_path.as_ref().is_none_or(|path| is_within(path, &entry.path)))
     });
-    let link_list: Vec<Value> = existing.map(|shared| link_metadata(shared, &origin)).collect();
+    let link_list: Vec<Value> = existing.map(|shared| link_metadata(&actor, shared, &origin)).collect();
     let mut response = json!({ "links": link_list, "has_more": page.next.is_some() });
     if let Some(next) = page.next {
         response["cursor"] = json!(links::id_text(next));
@@ -124,27 +129,37 @@ fn is_within(path: &str, folder: &str) -> bool {
 
 pub async fn modify(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Origin(origin): Origin,
     Argument(arguments): Argument<Modify>,
 ) -> Result<Json<Value>> {
+    let actor = as_manager(&api, actor, "shared_link_access_denied").await?;
     if arguments.settings.access.is_some() {
         return Err(refused_settings());
     }
     let link = link_id_from_url(&api, &arguments.url)?;
     let changed = api.shares().update(&actor, link, arguments.settings.terms(arguments.remove_expiration)?).await;
     let shared = changed.map_err(not_found)?;
-    Ok(Json(link_metadata(&shared, &origin)))
+    Ok(Json(link_metadata(&actor, &shared, &origin)))
 }
 
 pub async fn revoke(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<Url>,
 ) -> Result<Json<Value>> {
+    let actor = as_manager(&api, actor, "shared_link_access_denied").await?;
     let link = link_id_from_url(&api, &arguments.url)?;
     api.shares().revoke(&actor, link).await.map_err(not_found)?;
     Ok(Json(Value::Null))
+}
+
+/// Returns the actor as the owner of the drive. In a space, only managers have links, and others get the error `denied`.
+async fn as_manager(api: &DriveApi, actor: Actor, denied: &str) -> Result<Actor> {
+    match api.drive().as_owner(actor, MemberRole::Manager).await {
+        Err(Error::Refused(Refusal::RoleForbids)) => Err(RouteError::Tagged(tag(denied))),
+        owner => Ok(owner?),
+    }
 }
 
 /// Always refuses. In Onggi, shared folders are not part of their members' own trees, which is the only place where an
@@ -191,7 +206,7 @@ fn refused_settings() -> RouteError {
     RouteError::Tagged(tagged("settings_error", tag("invalid_settings")))
 }
 
-/// Returns the ID of the link with this URL. Callers look it up among the user's own links.
+/// Returns the ID of the link with this URL. Callers look it up among the links of the drive.
 fn link_id_from_url(api: &DriveApi, url: &str) -> Result<LinkId> {
     let token = url.split(['?', '#']).next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
     api.shares().link_of(token).ok_or_else(|| RouteError::Tagged(tag("shared_link_not_found")))
@@ -204,9 +219,11 @@ fn not_found(error: ShareError) -> RouteError {
     }
 }
 
-fn link_metadata(shared: &OwnedLink, origin: &str) -> Value {
-    let mut metadata =
-        shared.entry.as_ref().map_or_else(|| json!({ ".tag": "file", "name": "" }), route_error::entry_metadata);
+fn link_metadata(actor: &Actor, shared: &OwnedLink, origin: &str) -> Value {
+    let mut metadata = match &shared.entry {
+        Some(entry) => route_error::entry_metadata(actor, entry),
+        None => json!({ ".tag": "file", "name": "" }),
+    };
     let link = &shared.link;
     if let Some(fields) = metadata.as_object_mut() {
         fields.remove("path_display");

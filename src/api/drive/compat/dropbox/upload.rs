@@ -11,8 +11,9 @@ use onggi_cluster::metadata::tree::command::WriteMode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{Argument, OwnDrive, in_header};
+use crate::compat::dropbox::argument::{Argument, in_header};
 use crate::compat::dropbox::entries;
+use crate::compat::dropbox::namespaces::Namespace;
 use crate::compat::dropbox::route_error::{self, Result, RouteError, tag, tagged, write_error};
 use crate::compat::dropbox::upload_session::{Finish, create, finish_one, kind};
 use crate::error::DriveError;
@@ -106,7 +107,7 @@ impl Commit {
     }
 }
 
-pub async fn upload(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
+pub async fn upload(State(api): State<DriveApi>, Namespace(actor): Namespace, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
     let arguments: Commit = in_header(&head)?;
     let target = arguments.target().map_err(|error| path_failed(error, ""))?;
@@ -118,7 +119,7 @@ pub async fn upload(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     let stored = api.drive().put_file(&actor, target.clone(), claims, request::pieces(body)).await;
     let changed = stored.map_err(|error| upload_failed(error, ""))?;
     arguments.check_strict_conflict(&target, &changed).map_err(|error| path_failed(error, ""))?;
-    Ok(Json(route_error::entry_metadata(&Entry::from(changed))))
+    Ok(Json(route_error::entry_metadata(&actor, &Entry::from(changed))))
 }
 
 pub fn upload_failed(error: Error, session: &str) -> RouteError {
@@ -154,7 +155,7 @@ pub struct StartBatch {
 
 pub async fn start_batch(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<StartBatch>,
 ) -> Result<Json<Value>> {
     if !(1..=BATCH_MAX).contains(&arguments.num_sessions) {
@@ -174,7 +175,7 @@ pub struct FinishBatch {
 /// Finishes several sessions. If one upload fails, the others are still finished.
 pub async fn finish_batch(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    Namespace(actor): Namespace,
     Argument(arguments): Argument<FinishBatch>,
 ) -> Result<Json<Value>> {
     let finish = |finish| finish_batch_entry(&api, &actor, finish);

@@ -10,7 +10,8 @@ use onggi_cluster::metadata::tree::SessionKind;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{OwnDrive, in_header};
+use crate::compat::dropbox::argument::in_header;
+use crate::compat::dropbox::namespaces::Namespace;
 use crate::compat::dropbox::route_error::{self, Result, RouteError, tag, tagged, write_error};
 use crate::compat::dropbox::upload::Commit;
 use crate::file_metadata::content_hash;
@@ -60,7 +61,7 @@ pub struct Finish {
     pub content_hash: Option<String>,
 }
 
-pub async fn start(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
+pub async fn start(State(api): State<DriveApi>, Namespace(actor): Namespace, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
     let arguments: Start = in_header(&head)?;
     let kind = kind(&arguments.session_type);
@@ -92,7 +93,7 @@ pub fn kind(session_type: &Value) -> SessionKind {
     if tag.as_str() == Some("concurrent") { SessionKind::Concurrent } else { SessionKind::Sequential }
 }
 
-pub async fn append(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
+pub async fn append(State(api): State<DriveApi>, Namespace(actor): Namespace, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
     let arguments: Append = in_header(&head)?;
     let session = open(&api, &actor, &arguments.cursor).await.map_err(SessionFailure::into_error)?;
@@ -102,7 +103,7 @@ pub async fn append(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     Ok(Json(Value::Null))
 }
 
-pub async fn finish(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
+pub async fn finish(State(api): State<DriveApi>, Namespace(actor): Namespace, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
     let arguments: Finish = in_header(&head)?;
     let finished = finish_one(&api, &actor, &arguments, &head.headers, body).await;
@@ -119,7 +120,7 @@ pub async fn finish_one(
     let mut session = open(api, actor, &arguments.cursor).await?;
     if let Some(finished) = session.finished() {
         request::discard(body).await;
-        return Ok(route_error::entry_metadata(&Entry::from(finished)));
+        return Ok(route_error::entry_metadata(actor, &Entry::from(finished)));
     }
     if session.record.kind == SessionKind::Sequential {
         let content_hash = arguments.content_hash.as_deref();
@@ -132,7 +133,7 @@ pub async fn finish_one(
     let finished = api.drive().finish_session(actor, &session, &target, &FileClaims::default()).await?;
     let conflict_check = arguments.commit.check_strict_conflict(&target, &finished);
     conflict_check.map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
-    Ok(route_error::entry_metadata(&Entry::from(finished)))
+    Ok(route_error::entry_metadata(actor, &Entry::from(finished)))
 }
 
 async fn open(api: &DriveApi, actor: &Actor, cursor: &Cursor) -> std::result::Result<Session, SessionFailure> {

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use http::HeaderMap;
+use onggi_cluster::metadata::tree::MemberRole;
 use onggi_services::accounts::AccountError;
 use onggi_services::drive::actor::Actor;
 use onggi_web_middleware::auth::account_id;
@@ -11,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::compat::dropbox::argument::{Argument, OwnDrive};
+use crate::compat::dropbox::namespaces::{Namespace, root_info};
 use crate::compat::dropbox::route_error::{Result, RouteError, tag};
 use crate::error::DriveError;
 use crate::router::DriveApi;
@@ -30,12 +32,11 @@ pub async fn check_user(OwnDrive(_): OwnDrive, Argument(arguments): Argument<Ech
 
 pub async fn get_current_account(OwnDrive(actor): OwnDrive) -> Json<Value> {
     let mut account = basic(&actor);
-    let id = actor.principal.user.0.to_string();
     account["locale"] = json!("en");
     account["referral_link"] = json!("");
     account["is_paired"] = json!(false);
     account["account_type"] = tag("basic");
-    account["root_info"] = json!({ ".tag": "user", "root_namespace_id": id, "home_namespace_id": id });
+    account["root_info"] = root_info(actor.principal.user);
     Json(account)
 }
 
@@ -72,7 +73,8 @@ fn basic(actor: &Actor) -> Value {
     })
 }
 
-pub async fn get_space_usage(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<Value>> {
+pub async fn get_space_usage(State(api): State<DriveApi>, Namespace(actor): Namespace) -> Result<Json<Value>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Viewer).await?;
     let used = api.drive().usage(&actor).await?.total;
     let allocated = actor.principal.quota_bytes.unwrap_or(UNLIMITED_BYTES);
     Ok(Json(json!({ "used": used, "allocation": { ".tag": "individual", "allocated": allocated } })))

@@ -67,7 +67,7 @@ impl<T: DeserializeOwned> FromRequest<DriveApi> for Revision<T> {
 mod tests {
     use crate::arguments::compare::{check, fields};
     use crate::compat::google::argument::*;
-    use crate::compat::google::{changes, files, revisions, uploads};
+    use crate::compat::google::{changes, drives, files, revisions, uploads};
 
     #[test]
     fn arguments_that_the_table_lists_as_read_are_parsed() {
@@ -78,6 +78,8 @@ mod tests {
                 ("files.list", fields::<files::ListQuery>()),
                 ("files.update", fields::<files::UpdateQuery>()),
                 ("revisions.list", fields::<revisions::ListQuery>()),
+                ("drives.list", fields::<drives::ListQuery>()),
+                ("changes.getStartPageToken", fields::<changes::StartQuery>()),
                 ("changes.list", fields::<changes::ListQuery>()),
                 ("File", fields::<GoogleMetadata>()),
                 ("File of ours", fields::<GoogleMetadata>()),

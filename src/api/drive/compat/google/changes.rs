@@ -8,12 +8,14 @@ use onggi_cluster::metadata::tree::command::At;
 use serde::{Deserialize, Serialize};
 
 use crate::compat::google::argument;
+use crate::compat::google::drives::{drive_id, enter_by_drive};
 use crate::compat::google::google_error::Result;
 use crate::compat::google::google_metadata::GoogleFile;
+use crate::compat::spaces::FileId;
 use crate::operations::listing;
 use crate::request::OwnDrive;
 use crate::router::DriveApi;
-use crate::text_form;
+use onggi_services::drive::actor::Actor;
 use onggi_services::drive::feed::EntryState;
 
 const PAGE_CHANGES: usize = 100;
@@ -26,15 +28,22 @@ pub struct StartPageToken {
     start_page_token: String,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StartQuery {
+    drive_id: Option<String>,
+}
+
 /// Returns the token for all changes that happen after now.
 pub async fn start_page_token(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     uri: Uri,
 ) -> Result<Json<StartPageToken>> {
-    argument::check_query("changes.getStartPageToken", &uri)?;
+    let parameters: StartQuery = argument::query("changes.getStartPageToken", &uri)?;
+    let actor = enter_by_drive(&api, own, parameters.drive_id.as_deref()).await?;
     let position = api.drive().latest_position(&actor, At::Entry(EntryId::ROOT), true).await?;
-    let start_page_token = api.cursors().seal(actor.principal.user, &position);
+    let start_page_token = api.cursors_of(&actor).seal(actor.principal.user, &position);
     Ok(Json(StartPageToken { kind: "drive#startPageToken", start_page_token }))
 }
 
@@ -44,6 +53,7 @@ pub struct ListQuery {
     page_token: String,
     page_size: Option<usize>,
     include_removed: Option<bool>,
+    drive_id: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -64,32 +74,40 @@ struct Change {
     kind: &'static str,
     change_type: &'static str,
     file_id: String,
-    /// Whether the file was deleted permanently, or together with the folder that it was in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drive_id: Option<String>,
+    /// Whether the file was deleted permanently, or with its folder, or is in a trash that the caller does not see.
     removed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<GoogleFile>,
 }
 
 impl Change {
-    fn new(existing: EntryState) -> Self {
+    fn new(actor: &Actor, existing: EntryState) -> Self {
         let (entry, file) = match existing {
-            EntryState::Live { entry, parent } => (entry.record.id, Some(GoogleFile::new(&entry, Some(parent)))),
-            EntryState::Trashed(item) => (item.entry.id, Some(GoogleFile::in_trash(&item))),
+            EntryState::Live { entry, parent } => (entry.record.id, Some(GoogleFile::new(actor, &entry, Some(parent)))),
+            EntryState::Trashed(item) => (item.entry.id, Some(GoogleFile::in_trash(actor, &item))),
             EntryState::Gone(entry) => (entry, None),
         };
-        let file_id = text_form::entry_id(entry);
-        Self { kind: "drive#change", change_type: "file", file_id, removed: file.is_none(), file }
+        let id = FileId::new(actor, entry);
+        let drive_id = id.space.map(drive_id);
+        Self { kind: "drive#change", change_type: "file", file_id: id.text(), drive_id, removed: file.is_none(), file }
     }
 }
 
-pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: Uri) -> Result<Json<ChangeList>> {
+pub async fn list(State(api): State<DriveApi>, OwnDrive(own): OwnDrive, uri: Uri) -> Result<Json<ChangeList>> {
     let parameters: ListQuery = argument::query("changes.list", &uri)?;
+    let actor = enter_by_drive(&api, own, parameters.drive_id.as_deref()).await?;
     let limit = parameters.page_size.unwrap_or(PAGE_CHANGES).clamp(1, PAGE_CHANGES_MAX);
     let position = listing::open_cursor(&api, &actor, &parameters.page_token)?;
     let page = api.drive().next_entry_changes(&actor, position, limit).await?;
-    let next = api.cursors().seal(actor.principal.user, &page.next);
+    let next = api.cursors_of(&actor).seal(actor.principal.user, &page.next);
     let (next_page_token, new_start_page_token) = if page.has_more { (Some(next), None) } else { (None, Some(next)) };
     let with_removed = parameters.include_removed.unwrap_or(true);
-    let changes = page.states.into_iter().map(Change::new).filter(|change| with_removed || !change.removed);
+    let changes = page
+        .states
+        .into_iter()
+        .map(|state| Change::new(&actor, state))
+        .filter(|change| with_removed || !change.removed);
     Ok(Json(ChangeList { kind: "drive#changeList", changes: changes.collect(), next_page_token, new_start_page_token }))
 }

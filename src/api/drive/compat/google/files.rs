@@ -6,14 +6,16 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri};
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_cluster::metadata::tree::TrashRecord;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{MemberRole, TrashRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::compat::google::argument;
+use crate::compat::google::drives::{enter_by_drive, enter_by_file, enter_by_parent};
 use crate::compat::google::google_error::Result;
-use crate::compat::google::google_metadata::{FOLDER_TYPE, GoogleFile, GoogleMetadata, entry_at, entry_id};
+use crate::compat::google::google_metadata::{FOLDER_TYPE, GoogleFile, GoogleMetadata, file_id};
 use crate::compat::google::query::{FileQuery, FileSortKey, Order};
+use crate::compat::spaces::{self, FileId};
 use crate::error::DriveError;
 use crate::operations::download;
 use crate::request::{self, OwnDrive};
@@ -32,18 +34,18 @@ const SORTED_PAGES_MAX: usize = 20;
 
 pub async fn get(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path(id): Path<String>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let id = entry_id(&id)?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
     if argument::asks_for_bytes("files.get", &uri)? {
         let file = api.drive().file(&actor, At::Entry(id), None).await?;
         return Ok(download::file_response(api.drive(), &file, &headers).await?);
     }
     let (entry, parent) = live_entry(&api, &actor, id).await?;
-    Ok(Json(GoogleFile::new(&entry, Some(parent))).into_response())
+    Ok(Json(GoogleFile::new(&actor, &entry, Some(parent))).into_response())
 }
 
 /// Handles `POST`, which creates a file. googleapiclient also sends a `GET` this way if its URL has more than 2,048
@@ -63,10 +65,11 @@ pub async fn create_or_list(api: State<DriveApi>, own_drive: OwnDrive, request: 
 /// Creates a folder or an empty file.
 async fn create(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     metadata: GoogleMetadata,
 ) -> Result<Json<GoogleFile>> {
     metadata.check_not_trashed()?;
+    let actor = enter_by_parent(&api, own, metadata.parents.first()).await?;
     let path = metadata.path(&api, &actor, None).await?;
     let entry = if metadata.mime_type.as_deref() == Some(FOLDER_TYPE) {
         if metadata.modified_time.is_some() {
@@ -78,7 +81,7 @@ async fn create(
         let nothing = Box::pin(futures::stream::empty());
         api.drive().put_file(&actor, target, FileClaims::default(), nothing).await?.into()
     };
-    Ok(Json(GoogleFile::new(&entry, None)))
+    Ok(Json(GoogleFile::new(&actor, &entry, None)))
 }
 
 #[derive(Deserialize)]
@@ -91,29 +94,30 @@ pub struct UpdateQuery {
 /// Renames, moves, deletes or restores an entry.
 pub async fn update(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Json<GoogleFile>> {
     let (head, body) = request.into_parts();
-    let id = entry_id(&id)?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
     let parameters: UpdateQuery = argument::query("files.update", &head.uri)?;
     let mut metadata = argument::file(&request::document(body).await?)?;
-    if metadata.trashed == Some(false)
-        && let Some(trashed) = api.drive().trash_number(&actor, id).await?
-    {
-        api.drive().untrash(&actor, trashed, None).await?;
+    if metadata.trashed == Some(false) {
+        let owner = api.drive().as_owner(actor.clone(), MemberRole::Editor).await?;
+        if let Some(trashed) = api.drive().trash_number(&owner, id).await? {
+            api.drive().untrash(&actor, trashed, None).await?;
+        }
     }
     let (entry, parent) = live_entry(&api, &actor, id).await?;
-    metadata.relocate(&parameters, parent)?;
+    metadata.relocate(&parameters, FileId::new(&actor, parent))?;
     metadata.check_content_fields_unchanged(&entry)?;
     let path = metadata.path(&api, &actor, Some(&entry)).await?;
     let entry = move_to_path(&api, &actor, entry, &path).await?;
     if metadata.trashed == Some(true) {
         let changed = api.drive().trash_entry(&actor, At::Entry(id), None).await?;
-        return Ok(Json(GoogleFile::new(&Entry::from(changed), None).into_trashed()));
+        return Ok(Json(GoogleFile::new(&actor, &Entry::from(changed), None).into_trashed()));
     }
-    Ok(Json(GoogleFile::new(&entry, None)))
+    Ok(Json(GoogleFile::new(&actor, &entry, None)))
 }
 
 /// An entry that is not in the trash, and its parent folder.
@@ -136,12 +140,13 @@ pub async fn move_to_path(api: &DriveApi, actor: &Actor, entry: Entry, path: &st
 /// Moves an entry to the trash, whereas Google would delete it permanently.
 pub async fn delete(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path(id): Path<String>,
     uri: Uri,
 ) -> Result<StatusCode> {
     argument::check_query("files.delete", &uri)?;
-    api.drive().trash_entry(&actor, entry_at(&id)?, None).await?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
+    api.drive().trash_entry(&actor, At::Entry(id), None).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -153,6 +158,8 @@ pub struct ListQuery {
     page_size: Option<usize>,
     page_token: Option<String>,
     order_by: Option<String>,
+    corpora: Option<String>,
+    drive_id: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -171,25 +178,57 @@ impl FileList {
     }
 }
 
-pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: Uri) -> Result<Json<FileList>> {
+pub async fn list(State(api): State<DriveApi>, OwnDrive(own): OwnDrive, uri: Uri) -> Result<Json<FileList>> {
     let parameters: ListQuery = argument::query("files.list", &uri)?;
     let not_understood = |term: String| DriveError::invalid(format!("not supported: {term}"));
     let query = FileQuery::parse(&parameters.q).map_err(not_understood)?;
+    let parent = query.parent.as_ref();
+    let is_incomplete = match (parameters.corpora.as_deref(), &parameters.drive_id) {
+        (None | Some("user"), None) | (None | Some("drive"), Some(_)) => false,
+        // A listing is of one drive. Google's clients know this flag as the advice to ask for each drive by itself.
+        (Some("allDrives"), None) => parent.is_none() && !spaces::list(&api, &own).await?.is_empty(),
+        (Some("domain"), _) => {
+            let message = "`corpora` cannot be `domain`: see docs/files/clients.md";
+            return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message).into());
+        }
+        _ => {
+            return Err(DriveError::invalid("`corpora` must be `user`, `allDrives`, or `drive` with a `driveId`").into());
+        }
+    };
+    let actor = match parameters.drive_id.as_deref() {
+        Some(drive_id) => enter_by_drive(&api, own, Some(drive_id)).await?,
+        None => enter_by_parent(&api, own, parent).await?,
+    };
     let limit = parameters.page_size.unwrap_or(PAGE_FILES).clamp(1, PAGE_FILES_MAX);
     let token = parameters.page_token.as_deref();
-    let Some(order) = parameters.order_by.as_deref().filter(|order| !order.is_empty()) else {
-        return page(&api, &actor, &query, token, limit).await.map(Json);
+    let listed = match parameters.order_by.as_deref().filter(|order| !order.is_empty()) {
+        Some(order) => {
+            let order = Order::parse(order).map_err(not_understood)?;
+            sorted_page(&api, &actor, &query, &order, token, limit).await?
+        }
+        None => page(&api, &actor, &query, token, limit).await?,
     };
-    let order = Order::parse(order).map_err(not_understood)?;
+    Ok(Json(FileList { incomplete_search: is_incomplete, ..listed }))
+}
+
+/// Returns one page of matching files, in the order that the client has asked for.
+async fn sorted_page(
+    api: &DriveApi,
+    actor: &Actor,
+    query: &FileQuery,
+    order: &Order,
+    token: Option<&str>,
+    limit: usize,
+) -> Result<FileList> {
     let invalid_token = || DriveError::invalid("the page token is not valid");
     let after = token.map(|token| {
         let sort_key = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<FileSortKey>(&bytes).ok());
         sort_key.ok_or_else(invalid_token)
     });
-    let files = all_matching(&api, &actor, &query).await?;
+    let files = all_matching(api, actor, query).await?;
     let (files, end) = order.page(files, after.transpose()?.as_ref(), limit);
     let next = end.map(|end| api.searches().seal(&serde_json::to_vec(&end).unwrap_or_default()));
-    Ok(Json(FileList::new(files, next)))
+    Ok(FileList::new(files, next))
 }
 
 /// Returns all files that match, so that they can be sorted.
@@ -211,13 +250,17 @@ async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Resul
 
 /// Returns one page of matching files, in the drive's own order.
 async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&str>, limit: usize) -> Result<FileList> {
-    let parent = query.parent.as_deref().map(entry_at).transpose()?;
+    let not_in_drive = || DriveError::not_found("the parent is not in this drive");
+    let parent = match &query.parent {
+        Some(id) => Some(At::Entry(file_id(id)?.entry_in(actor).ok_or_else(not_in_drive)?)),
+        None => None,
+    };
     if query.trashed == Some(true) {
         return list_trash(api, actor, query, parent.as_ref(), token, limit).await;
     }
     let page = match token {
         Some(token) => {
-            let position = api.cursors().open_for(actor.principal.user, token);
+            let position = api.cursors_of(actor).open_for(actor.principal.user, token);
             let position = position.ok_or_else(|| DriveError::invalid("the page token is not valid"))?;
             api.drive().next_page(actor, position, limit).await?
         }
@@ -227,11 +270,11 @@ async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&s
             api.drive().list(actor, folder, recursive, limit).await?
         }
     };
-    let next =
-        matches!(page.next.stage, Stage::Listing { .. }).then(|| api.cursors().seal(actor.principal.user, &page.next));
+    let next = matches!(page.next.stage, Stage::Listing { .. })
+        .then(|| api.cursors_of(actor).seal(actor.principal.user, &page.next));
     let parent_id = parent.map(|_| page.next.folder);
     let files = page.items.iter().filter_map(|item| match item {
-        Item::Entry(entry) => Some(GoogleFile::new(entry, parent_id)),
+        Item::Entry(entry) => Some(GoogleFile::new(actor, entry, parent_id)),
         Item::Removed { .. } => None,
     });
     let files = files.filter(|file| query.is_met(file)).collect();
@@ -248,12 +291,14 @@ async fn list_trash(
     limit: usize,
 ) -> Result<FileList> {
     let before = token.map(str::parse).transpose().map_err(|_| DriveError::invalid("the page token is not valid"))?;
-    let mut items = api.drive().trash(actor, before, limit + 1).await?;
+    let owner = api.drive().as_owner(actor.clone(), MemberRole::Editor).await?;
+    let mut items = api.drive().trash(&owner, before, limit + 1).await?;
     let has_more = items.len() > limit;
     items.truncate(limit);
     let next = if has_more { items.last().map(|last| last.seq.to_string()) } else { None };
     let was_in_parent = |item: &&TrashRecord| parent.is_none_or(|parent| *parent == At::Entry(item.parent));
-    let files = items.iter().filter(|item| !item.purging).filter(was_in_parent).map(GoogleFile::in_trash);
+    let files =
+        items.iter().filter(|item| !item.purging).filter(was_in_parent).map(|item| GoogleFile::in_trash(actor, item));
     let files = files.filter(|file| query.is_met(file)).collect();
     Ok(FileList::new(files, next))
 }

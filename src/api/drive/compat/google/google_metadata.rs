@@ -3,14 +3,16 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
-use onggi_cluster::id::EntryId;
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{EntryKind, TrashRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::compat::google::drives::drive_id;
 use crate::compat::google::files::UpdateQuery;
 use crate::compat::google::google_error::Result;
+use crate::compat::spaces::{FileId, space_of};
 use crate::entry_json::{self, EntryJson};
 use crate::error::DriveError;
 use crate::file_metadata::{self, FileMetadata};
@@ -29,7 +31,7 @@ pub struct GoogleMetadata {
     pub parents: Vec<String>,
     pub mime_type: Option<String>,
     pub modified_time: Option<String>,
-    /// An Onggi extension, which can be used instead of `name` and `parents`.
+    /// An Onggi extension, which can be used instead of `name`. It begins at the parent, or else at the root.
     pub path: Option<String>,
     /// Moves the file to the trash, or restores it.
     pub trashed: Option<bool>,
@@ -42,8 +44,8 @@ impl GoogleMetadata {
         if let Some(name) = &self.name {
             name::entry_name(name).map_err(DriveError::from)?;
         }
-        if self.path.is_some() && (self.name.is_some() || !self.parents.is_empty()) {
-            return Err(DriveError::invalid("set either `path`, or `name` and `parents`").into());
+        if self.path.is_some() && self.name.is_some() {
+            return Err(DriveError::invalid("set either `path` or `name`").into());
         }
         if self.parents.len() > 1 {
             return Err(DriveError::invalid("`parents` must have a single ID: a file is in one folder").into());
@@ -53,10 +55,10 @@ impl GoogleMetadata {
 
     /// Applies `addParents` and `removeParents` from the query of an update. `existing` is the folder that the file is
     /// in.
-    pub fn relocate(&mut self, query: &UpdateQuery, existing: EntryId) -> Result<()> {
+    pub fn relocate(&mut self, query: &UpdateQuery, existing: FileId) -> Result<()> {
         self.parents.extend(ids(query.add_parents.as_ref()).map(str::to_owned));
         self.check()?;
-        let leaves = ids(query.remove_parents.as_ref()).any(|id| entry_id(id).is_ok_and(|id| id == existing));
+        let leaves = ids(query.remove_parents.as_ref()).any(|id| file_id(id).is_ok_and(|id| id == existing));
         if leaves && self.parents.is_empty() && self.path.is_none() {
             return Err(DriveError::invalid("a file must be in a folder: name the new one in `addParents`").into());
         }
@@ -66,7 +68,7 @@ impl GoogleMetadata {
     /// Refuses a change of the type or the modification time, which can only be changed together with the contents.
     /// Unchanged values are accepted.
     pub fn check_content_fields_unchanged(&self, existing: &Entry) -> Result<()> {
-        let current = GoogleFile::new(existing, None);
+        let current = GoogleFile::in_drive(None, existing, None);
         let needs_contents = |field: &str| {
             let message =
                 format!("`{field}` can only be changed together with the contents: see docs/files/clients.md");
@@ -92,18 +94,20 @@ impl GoogleMetadata {
 
     /// Returns the requested path of the file. `existing` is the entry, if it already exists.
     pub async fn path(&self, api: &DriveApi, actor: &Actor, existing: Option<&Entry>) -> Result<String> {
+        let named_parent = match self.parents.first() {
+            Some(parent) => Some(parent_path(api, actor, parent).await?),
+            None => None,
+        };
         if let Some(path) = &self.path {
-            return Ok(path.clone());
+            // A path that does not begin with a slash must not continue the name of the parent.
+            name::tree_path(path).map_err(DriveError::from)?;
+            return Ok(format!("{}{path}", named_parent.unwrap_or_default()));
         }
         let (parent, name) = match existing.and_then(|entry| entry.path.rsplit_once('/')) {
             Some((parent, name)) => (parent.to_owned(), name.to_owned()),
             None => (String::new(), "Untitled".to_owned()),
         };
-        let parent = match self.parents.first() {
-            Some(parent) => api.drive().entry(actor, entry_at(parent)?).await?.path,
-            None => parent,
-        };
-        Ok(format!("{}/{}", parent.trim_end_matches('/'), self.name.as_deref().unwrap_or(&name)))
+        Ok(format!("{}/{}", named_parent.unwrap_or(parent), self.name.as_deref().unwrap_or(&name)))
     }
 
     /// Returns the metadata for a new file. If its name is taken, it gets another name, because in Google Drive two
@@ -131,13 +135,19 @@ fn ids(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|id| !id.is_empty())
 }
 
-pub fn entry_at(id: &str) -> std::result::Result<At, DriveError> {
-    entry_id(id).map(At::Entry)
+/// Returns the path of the folder that an entry is put into, without a final slash.
+async fn parent_path(api: &DriveApi, actor: &Actor, id: &str) -> Result<String> {
+    // The entry would get a new ID, which Google's clients do not expect of a move.
+    let Some(parent) = file_id(id)?.entry_in(actor) else {
+        let message = "a file cannot be moved to another drive through this API: see docs/files/clients.md";
+        return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message).into());
+    };
+    Ok(api.drive().entry(actor, At::Entry(parent)).await?.path.trim_end_matches('/').to_owned())
 }
 
-/// Parses `root`, or an ID of ours.
-pub fn entry_id(id: &str) -> std::result::Result<EntryId, DriveError> {
-    let id = if id == "root" { Some(EntryId::ROOT) } else { text_form::parse_entry_id(id) };
+/// Parses `root`, which is the root of the caller's own drive, or an ID of ours.
+pub fn file_id(id: &str) -> std::result::Result<FileId, DriveError> {
+    let id = if id == "root" { Some(FileId { space: None, entry: EntryId::ROOT }) } else { FileId::parse(id) };
     id.ok_or_else(|| DriveError::not_found("there is no file with this id"))
 }
 
@@ -163,12 +173,14 @@ pub struct GoogleFile {
     trashed: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parents: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drive_id: Option<String>,
 }
 
 impl GoogleFile {
-    pub fn in_trash(item: &TrashRecord) -> Self {
+    pub fn in_trash(actor: &Actor, item: &TrashRecord) -> Self {
         let entry = Entry { path: item.path.clone(), record: item.entry.clone() };
-        Self::new(&entry, Some(item.parent)).into_trashed()
+        Self::new(actor, &entry, Some(item.parent)).into_trashed()
     }
 
     pub fn into_trashed(self) -> Self {
@@ -176,7 +188,13 @@ impl GoogleFile {
     }
 
     /// Converts an entry. `parent` is `None` if it was not looked up.
-    pub fn new(entry: &Entry, parent: Option<EntryId>) -> Self {
+    pub fn new(actor: &Actor, entry: &Entry, parent: Option<EntryId>) -> Self {
+        Self::in_drive(space_of(actor), entry, parent)
+    }
+
+    /// Converts an entry of a space, or of the caller's own drive if `space` is `None`.
+    pub fn in_drive(space: Option<UserId>, entry: &Entry, parent: Option<EntryId>) -> Self {
+        let id_text = |entry| FileId { space, entry }.text();
         let name = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
         let record = &entry.record;
         let head = record.file().map(|file| &file.head);
@@ -190,7 +208,7 @@ impl GoogleFile {
         };
         Self {
             kind: "drive#file",
-            id: text_form::entry_id(record.id),
+            id: id_text(record.id),
             mime_type: mime_type.to_owned(),
             name,
             path: entry.path.clone(),
@@ -202,7 +220,8 @@ impl GoogleFile {
             md5_checksum: head.and_then(|head| entry_json::md5(&head.etag)).map(hex::encode),
             trashed: false,
             // The root has no parent.
-            parents: parent.filter(|id| *id != EntryId::NONE).map(text_form::entry_id).into_iter().collect(),
+            parents: parent.filter(|id| *id != EntryId::NONE).map(id_text).into_iter().collect(),
+            drive_id: space.map(drive_id),
         }
     }
 }

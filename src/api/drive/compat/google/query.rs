@@ -378,7 +378,7 @@ mod tests {
     fn is_met(query: &str, path: &str) -> bool {
         let kind = EntryKind::Folder(FolderRecord::default());
         let record = EntryRecord { id: EntryId(7), created_ms: 1_767_225_600_000, changed_seq: 1, kind };
-        let file = GoogleFile::new(&Entry { path: path.into(), record }, None);
+        let file = GoogleFile::in_drive(None, &Entry { path: path.into(), record }, None);
         FileQuery::parse(query).unwrap_or_else(|term| panic!("{query}: {term}")).is_met(&file)
     }
 
@@ -443,7 +443,7 @@ mod tests {
         let folder = |(id, (name, created)): (usize, (&str, u64))| {
             let kind = EntryKind::Folder(FolderRecord::default());
             let record = EntryRecord { id: EntryId(id as u64), created_ms: created * 1000, changed_seq: 1, kind };
-            GoogleFile::new(&Entry { path: format!("/{name}"), record }, None)
+            GoogleFile::in_drive(None, &Entry { path: format!("/{name}"), record }, None)
         };
         made.into_iter().enumerate().map(folder).collect()
     }

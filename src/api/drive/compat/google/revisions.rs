@@ -4,12 +4,13 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, Uri};
-use onggi_cluster::metadata::tree::RevisionRecord;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{MemberRole, RevisionRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::compat::google::argument::{self, Revision};
+use crate::compat::google::drives::enter_by_file;
 use crate::compat::google::google_error::Result;
-use crate::compat::google::google_metadata::entry_at;
 use crate::operations::download;
 use crate::request::{self, OwnDrive};
 use crate::router::DriveApi;
@@ -62,14 +63,15 @@ pub struct ListQuery {
 
 pub async fn list(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path(id): Path<String>,
     uri: Uri,
 ) -> Result<Json<RevisionList>> {
     let parameters: ListQuery = argument::query("revisions.list", &uri)?;
     let before = parameters.page_token.as_deref().map(request::revision).transpose()?;
     let limit = parameters.page_size.unwrap_or(PAGE_REVISIONS).clamp(1, PAGE_REVISIONS_MAX);
-    let found = api.drive().revisions(&actor, entry_at(&id)?, before, limit).await?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
+    let found = api.drive().revisions(&actor, At::Entry(id), before, limit).await?;
     let last = found.revisions.last().map(|revision| text_form::revision(revision.rev));
     Ok(Json(RevisionList {
         kind: "drive#revisionList",
@@ -80,13 +82,14 @@ pub async fn list(
 
 pub async fn get(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path((id, rev)): Path<(String, String)>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
     let wants_content = argument::asks_for_bytes("revisions.get", &uri)?;
-    let file = api.drive().file(&actor, entry_at(&id)?, Some(request::revision(&rev)?)).await?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
+    let file = api.drive().file(&actor, At::Entry(id), Some(request::revision(&rev)?)).await?;
     if wants_content {
         return Ok(download::file_response(api.drive(), &file, &headers).await?);
     }
@@ -101,13 +104,15 @@ pub struct UpdateRevision {
 
 pub async fn update(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path((id, rev)): Path<(String, String)>,
     uri: Uri,
     Revision(parameters): Revision<UpdateRevision>,
 ) -> Result<Json<GoogleRevision>> {
     argument::check_query("revisions.update", &uri)?;
     let rev = request::revision(&rev)?;
-    let revision = api.drive().mark_revision(&actor, entry_at(&id)?, rev, parameters.keep_forever, None).await?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
+    let actor = api.drive().as_owner(actor, MemberRole::Manager).await?;
+    let revision = api.drive().mark_revision(&actor, At::Entry(id), rev, parameters.keep_forever, None).await?;
     Ok(Json(GoogleRevision::new(&revision)))
 }

@@ -10,12 +10,14 @@ use onggi_cluster::metadata::tree::command::At;
 use serde::Deserialize;
 
 use crate::compat::google::argument;
+use crate::compat::google::drives::{enter_by_file, enter_by_parent};
 use crate::compat::google::files::{UpdateQuery, live_entry, move_to_path};
 use crate::compat::google::google_error::Result;
-use crate::compat::google::google_metadata::{GoogleFile, GoogleMetadata, entry_id};
+use crate::compat::google::google_metadata::{GoogleFile, GoogleMetadata};
+use crate::compat::spaces::FileId;
 use crate::operations::resume_upload::{self, Progress};
 use crate::operations::upload::{self, Sessions, UploadedFile};
-use crate::request::{self, OwnDrive};
+use crate::request::{self, OwnDrive, OwnOrSharedDrive};
 use crate::router::DriveApi;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
@@ -33,29 +35,31 @@ pub struct UploadQuery {
     upload_type: Option<String>,
 }
 
-pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Response> {
+pub async fn create(State(api): State<DriveApi>, OwnDrive(own): OwnDrive, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     argument::check_query("files.create", &head.uri)?;
     let (metadata, uploaded) = receive(&head, body).await?;
+    let actor = enter_by_parent(&api, own, metadata.parents.first()).await?;
     let file = metadata.for_new_file(metadata.path(&api, &actor, None).await?);
     match uploaded {
         None => Ok(upload::begin(&api, &actor, &head, &file, BEGUN).await?),
-        Some(uploaded) => Ok(file_response(&upload::store(&api, &actor, &file, None, uploaded).await?)),
+        Some(uploaded) => Ok(file_response(&actor, &upload::store(&api, &actor, &file, None, uploaded).await?)),
     }
 }
 
 /// Uploads new contents of an existing file. Once they are stored, the file is also renamed or moved if requested.
 pub async fn update(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDrive(own): OwnDrive,
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
     let parameters: UpdateQuery = argument::query("files.update", &head.uri)?;
-    let (existing, parent) = live_entry(&api, &actor, entry_id(&id)?).await?;
+    let (actor, id) = enter_by_file(&api, own, &id).await?;
+    let (existing, parent) = live_entry(&api, &actor, id).await?;
     let (mut metadata, uploaded) = receive(&head, body).await?;
-    metadata.relocate(&parameters, parent)?;
+    metadata.relocate(&parameters, FileId::new(&actor, parent))?;
     // Do this before the contents arrive, to refuse an impossible request at once.
     let path = metadata.path(&api, &actor, Some(&existing)).await?;
     match uploaded {
@@ -70,15 +74,15 @@ pub async fn update(
             let stored = upload::store(&api, &actor, &file, Some(existing.record.id), uploaded).await?;
             // The file may have been moved meanwhile. It stays in that folder unless the request names one.
             let path = metadata.path(&api, &actor, Some(&stored)).await?;
-            Ok(file_response(&move_to_path(&api, &actor, stored, &path).await?))
+            Ok(file_response(&actor, &move_to_path(&api, &actor, stored, &path).await?))
         }
     }
 }
 
-/// Receives the next piece of an upload.
+/// Receives the next piece of an upload. The address of a session in a space has the parameter `root`.
 pub async fn resume(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Path(session): Path<String>,
     request: Request,
 ) -> Result<Response> {
@@ -86,8 +90,8 @@ pub async fn resume(
     let moves_to = session.details.revises.as_ref().and(session.details.path.clone());
     Ok(match resume_upload::resume(&api, &actor, session, request).await? {
         Progress::Finished(entry) => match moves_to {
-            Some(path) => file_response(&move_once(&api, &actor, *entry, &path).await?),
-            None => file_response(&entry),
+            Some(path) => file_response(&actor, &move_once(&api, &actor, *entry, &path).await?),
+            None => file_response(&actor, &entry),
         },
         Progress::Incomplete { received } => resume_upload::incomplete(received),
     })
@@ -116,6 +120,6 @@ async fn receive(head: &Parts, body: Body) -> Result<(GoogleMetadata, Option<Upl
     Ok((metadata, uploaded))
 }
 
-fn file_response(entry: &Entry) -> Response {
-    Json(GoogleFile::new(entry, None)).into_response()
+fn file_response(actor: &Actor, entry: &Entry) -> Response {
+    Json(GoogleFile::new(actor, entry, None)).into_response()
 }
