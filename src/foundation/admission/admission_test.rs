@@ -17,7 +17,9 @@ use tokio::time::{Instant, advance};
 
 use crate::memory::MemoryPlan;
 use crate::ticket::{self, Sender, with_ticket};
-use crate::{Admission, Arrival, Connection, ConnectionShare, Overload, RequestSlot, Shares, WaitLimitExceeded};
+use crate::{
+    Admission, Arrival, Connection, ConnectionShare, Overload, RequestSlot, SessionMemory, Shares, WaitLimitExceeded,
+};
 
 const ARRIVAL: Arrival = Arrival { address: IpAddr::V4(Ipv4Addr::LOCALHOST), may_wait: true, is_for_operators: false };
 const ANA: Sender = Sender::User(UserId(2));
@@ -397,4 +399,55 @@ async fn a_long_copy_is_no_stall() {
     let copy = Box::pin(tokio::time::sleep(Duration::from_secs(600)));
     with_ticket(slot, ticket::keeping_connection(copy)).await;
     assert!(line.last_work.lock().unwrap().elapsed() < Duration::from_secs(1));
+}
+
+/// Returns a listener whose sessions have 48 MiB.
+fn sftp_listener() -> Arc<Admission> {
+    let mut config = Config::default();
+    config.node.memory_bytes = Some(ByteSize::mib(512));
+    config.sftp.listen = Some((Ipv4Addr::LOCALHOST, 2222).into());
+    Admission::new(&config.gateway, count(32), Shares::new(&MemoryPlan::from_config(&config)))
+}
+
+async fn idle_session(admission: &Arc<Admission>, sender: Sender) -> (Arc<Line>, SessionMemory) {
+    let line = Arc::new(Line { is_idle: true, ..Line::default() });
+    let sign_in = async {
+        ticket::admit(sender).await.unwrap();
+        ticket::session_memory().unwrap()
+    };
+    let memory = with_ticket(admission.admit(line.clone(), ARRIVAL), sign_in).await;
+    (line, memory)
+}
+
+#[tokio::test(start_paused = true)]
+async fn sessions_leave_memory_to_others_and_the_heaviest_idle_one_yields() {
+    let admission = sftp_listener();
+    let (anas_line, ana) = idle_session(&admission, ANA).await;
+    let (bobs_line, bob) = idle_session(&admission, BOB).await;
+    let (_eves_line, eve) = idle_session(&admission, EVE).await;
+    let mut of_ana = Vec::new();
+    while let Ok(charge) = ana.take(1 << 20).await {
+        of_ana.push(charge);
+    }
+    assert_eq!(of_ana.len(), 42);
+    let _of_bob = bob.take(5 << 20).await.unwrap();
+    assert!(!anas_line.is_closed.load(Ordering::Relaxed));
+    let end_of_ana = async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert!(anas_line.is_closed.load(Ordering::Relaxed));
+        drop(of_ana);
+    };
+    assert!(tokio::join!(eve.take(2 << 20), end_of_ana).0.is_ok());
+    assert!(!bobs_line.is_closed.load(Ordering::Relaxed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn spare_memory_of_sessions_is_granted_only_while_much_is_free() {
+    let admission = sftp_listener();
+    let mut held = Vec::new();
+    for sender in [ANA, BOB, EVE] {
+        let (_line, memory) = idle_session(&admission, sender).await;
+        held.push(std::iter::from_fn(|| memory.take_spare(4 << 20)).collect::<Vec<_>>());
+    }
+    assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [3, 2, 1]);
 }

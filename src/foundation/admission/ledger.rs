@@ -129,6 +129,17 @@ impl Ledger {
         Some(Charge { ledger: self.clone(), party, amount: 1 })
     }
 
+    /// Takes an amount that the party can do without. It is granted only while half of the capacity stays free, and one
+    /// party alone gets half of the rest.
+    pub fn take_spare(self: &Arc<Self>, party: Party, amount: u64) -> Option<Charge> {
+        let mut state = self.state.lock();
+        if state.used + state.held_by(party) + amount > self.capacity / 2 {
+            return None;
+        }
+        state.add(party, amount);
+        Some(Charge { ledger: self.clone(), party, amount })
+    }
+
     /// Takes `amount`, and returns `None` if the wait exceeds the given time. An amount counts as half of the capacity
     /// at most, so that it can be granted.
     pub async fn take(self: &Arc<Self>, party: Party, amount: u64, wait_max: Duration) -> Option<Charge> {

@@ -6,6 +6,7 @@ mod ledger;
 pub mod memory;
 pub mod proxies;
 mod rates;
+mod sessions;
 mod stalls;
 pub mod ticket;
 mod turns;
@@ -29,6 +30,7 @@ use crate::stalls::Stalls;
 use crate::ticket::Ticket;
 use crate::turns::Turns;
 
+pub use sessions::{SessionCharge, SessionMemory};
 pub use stalls::SEARCH_INTERVAL;
 pub use ticket::{Arrival, RequestSlot};
 
@@ -58,6 +60,8 @@ pub struct Shares {
     open: Arc<Ledger>,
     /// The ledger of buffer memory, in bytes.
     buffers: Arc<Ledger>,
+    /// The ledger of the memory that sessions hold between their requests, in bytes.
+    sessions: Arc<Ledger>,
     rates: Rates,
     turns: Turns,
     stalls: Stalls,
@@ -81,6 +85,7 @@ impl Shares {
         Arc::new(Self {
             open: Ledger::new(memory.open_requests, 1),
             buffers: Ledger::new(memory.buffer_bytes, REQUEST_BUFFER_BYTES),
+            sessions: Ledger::new(memory.session_bytes, 1),
             rates: Rates::default(),
             turns: Turns::new(),
             stalls: Stalls::default(),
@@ -189,6 +194,8 @@ pub struct ConnectionShare(Mutex<Share>);
 #[derive(Debug, Default)]
 struct Share {
     charge: Option<Charge>,
+    /// The ledger of sessions, if the connection has any. Closing the connection frees their memory.
+    sessions: Option<Arc<Ledger>>,
     /// The connection's requests that have a party, including some that have ended.
     requests: Vec<Weak<Ticket>>,
 }
@@ -221,8 +228,11 @@ impl ConnectionShare {
         self.0.lock().requests.clone()
     }
 
+    /// Returns the connection's party, if closing the connection would free a part of this ledger.
     fn party_in(&self, ledger: &Arc<Ledger>) -> Option<Party> {
-        self.0.lock().charge.as_ref().filter(|charge| charge.is_in(ledger)).map(Charge::party)
+        let share = self.0.lock();
+        let has_sessions = share.sessions.as_ref().is_some_and(|sessions| Arc::ptr_eq(sessions, ledger));
+        share.charge.as_ref().filter(|charge| has_sessions || charge.is_in(ledger)).map(Charge::party)
     }
 
     fn release(&self) {

@@ -60,6 +60,8 @@ pub struct MemoryPlan {
     pub search_cache_bytes: u64,
     /// The memory for the bodies of requests, for thumbnails, and for the work of search.
     pub buffer_bytes: u64,
+    /// The memory that the sessions of SFTP hold between their requests. It is zero if SFTP is off.
+    pub session_bytes: u64,
     pub open_requests: u64,
     pub s3_connections: NonZeroUsize,
     pub web_connections: NonZeroUsize,
@@ -156,6 +158,8 @@ impl MemoryPlan {
         let reserved =
             [FIXED_BYTES, block_cache_bytes_max, write_buffer_bytes, drive_cache_bytes, disks * log_tail_bytes];
         let budget = reserved.into_iter().fold(limit_bytes, u64::saturating_sub).clamp(BUDGET_BYTES_MIN, budget_max);
+        let session_bytes = if config.sftp.listen.is_some() { budget / 5 } else { 0 };
+        let budget = budget - session_bytes;
         let connections = usize::try_from(budget / 4 / CONNECTION_BYTES).unwrap_or(usize::MAX);
         let at_least_one = |count: usize| NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN);
         Self {
@@ -167,6 +171,7 @@ impl MemoryPlan {
             thumbnail_cache_bytes,
             search_cache_bytes,
             buffer_bytes: budget / 2,
+            session_bytes,
             open_requests: budget / 4 / REQUEST_BYTES,
             s3_connections: at_least_one(connections - connections / 4),
             web_connections: at_least_one(connections / 4),
@@ -290,6 +295,16 @@ mod tests {
             assert!(plan(mib).buffer_bytes >= plan(mib - 1).buffer_bytes, "requests get less at {mib} MiB");
         }
         assert!(plan(1536).open_requests >= config.gateway.requests_max.get() as u64);
+    }
+
+    #[test]
+    fn the_sessions_of_sftp_take_their_memory_from_the_budget() {
+        let mut config = Config::default();
+        let without = MemoryPlan::divide(&config, 512 * MIB, u64::MAX);
+        config.sftp.listen = Some(([127, 0, 0, 1], 2222).into());
+        let with = MemoryPlan::divide(&config, 512 * MIB, u64::MAX);
+        assert_eq!((without.session_bytes, without.buffer_bytes), (0, 120 * MIB));
+        assert_eq!((with.session_bytes, with.buffer_bytes), (48 * MIB, 96 * MIB));
     }
 
     #[test]

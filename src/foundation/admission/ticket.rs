@@ -20,7 +20,7 @@ use tokio::task_local;
 use crate::ledger::{Charge, LIGHT_MAX, Ledger, Party};
 use crate::memory::REQUEST_BYTES;
 use crate::ticket::waits::Reader;
-use crate::{Admission, Connection, Overload, WaitLimitExceeded, WaitingSlot};
+use crate::{Admission, Connection, Overload, SessionMemory, WaitLimitExceeded, WaitingSlot};
 
 /// Buffers up to this size are part of `REQUEST_BYTES`, so small requests never wait behind uploads.
 const INCLUDED_BYTES: u64 = 128 << 10;
@@ -250,6 +250,13 @@ pub async fn reserve(bytes: u64) -> Result<Reservation, Overload> {
     let mut charge = Box::pin(ticket.wait_for_buffers(party, bytes)).await?;
     charge.grow(bytes - charge.amount());
     Ok(Reservation { _charge: Some(charge) })
+}
+
+/// Returns the memory for the sessions of the request's connection, which outlast the request. Call it after `admit`.
+pub fn session_memory() -> Option<SessionMemory> {
+    let RequestSlot(ticket) = current()?;
+    let party = ticket.state.lock().party;
+    Some(SessionMemory::new(ticket.admission.shares.clone(), party, ticket.connection.share()))
 }
 
 impl Ticket {

@@ -115,7 +115,7 @@ impl Ticket {
             *buffers = None;
         }
         match reader {
-            Reader::Waiting(_, waker) if !Arc::ptr_eq(ledger, &self.admission.connections) => waker.wake(),
+            Reader::Waiting(_, waker) if self.connection.share().party_in(ledger).is_none() => waker.wake(),
             _ => stalls::close(&*self.connection),
         }
     }
