@@ -404,6 +404,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::TooManyEntries { .. }
         | Refusal::PathTooDeep
         | Refusal::PathTooLong
+        | Refusal::NameReserved
         | Refusal::TooManyParts
         | Refusal::TooManyTags { .. } => ErrorKind::Invalid,
         // The metadata client finds the right group itself, so callers do not see this refusal.

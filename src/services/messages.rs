@@ -100,6 +100,7 @@ fn reason_for_refusal(refusal: &Refusal) -> Option<Reason> {
         Refusal::NotAMember => Reason::NotAMember,
         Refusal::RoleForbids => Reason::RoleForbids,
         Refusal::LastManager => Reason::LastManager,
+        Refusal::NameReserved => Reason::NameReserved,
         Refusal::TransferExists => Reason::TransferExists,
         Refusal::TooManyTransfers => Reason::TooManyTransfers,
         Refusal::FolderSealed => Reason::FolderSealed,

@@ -372,7 +372,9 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
             let change = tree::apply::Change { bucket: *bucket, author, quota_bytes: *quota_bytes, origin, change };
             tree::apply::change(draft, owner, &change)
         }
-        OwnerChange::NoteShared { by, folder } => member::note_shared(draft, owner, *by, *folder),
+        OwnerChange::NoteShared { by, folder, first } => {
+            member::note_shared(draft, owner, *by, *folder, first.as_ref())
+        }
         OwnerChange::ForgetShared { by, folder, noted_ms } => {
             member::forget_shared(draft, owner, *by, *folder, *noted_ms)
         }

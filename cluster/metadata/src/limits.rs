@@ -273,7 +273,11 @@ static TABLE: &[Row] = &[
         &["EventRequest.principal_id", "EventRequest.source_ip", "EventRequest.request_id"],
     ),
     row("the mail address", 254, &["SetMailAddress.address", "InviteUser.address", "SendMailLink.address"]),
-    row("the user name", characters(USER_NAME_CHARACTERS), &["InviteUser.name", "MailNote.by"]),
+    row(
+        "the user name",
+        characters(USER_NAME_CHARACTERS),
+        &["InviteUser.name", "MailNote.by", "FirstShare.owner_name"],
+    ),
     row("the mail", 8 << 10, &["InviteUser.sealed", "SendMailLink.sealed", "MailNote.sealed", "AlarmChange.sealed"]),
     row("the name of the alarm", characters(255), &["AlarmChange.name"]),
     row(

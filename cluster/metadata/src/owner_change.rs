@@ -26,8 +26,8 @@ use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplicatio
 use crate::source::{AdoptVersion, ForgetVersion};
 use crate::storage_class::StorageClass;
 use crate::transition::{MoveStep, RestoreObject};
-use crate::tree::Author;
 use crate::tree::command::{PathOrigin, TreeChange};
+use crate::tree::{Author, FirstShare};
 use crate::upload::{CompleteUpload, NewPart};
 
 /// Changes decided by the group of the owner. A command that has gained fields has several tags, of which the encoder
@@ -191,9 +191,10 @@ pub enum OwnerChange {
     Tree { origin: PathOrigin, bucket: BucketId, author: Author, quota_bytes: Option<u64>, change: TreeChange },
     /// Notes that the owner of these records may have access to a folder of the user `by`, so that the folder can be
     /// found. Repeating it renews the time of the note.
-    #[tag(61, level = 1)]
+    #[tag(61, level = 1, omits(first))]
+    #[tag(196, level = 4 as FIRST_SHARE_LEVEL, unwraps(first))]
     #[effects(regions = Local, quota = Free)]
-    NoteShared { by: UserId, folder: EntryId },
+    NoteShared { by: UserId, folder: EntryId, first: Option<FirstShare> },
     /// Removes the note, unless it was renewed since `noted_ms`.
     #[tag(62, level = 1)]
     #[effects(regions = Local, quota = Free)]

@@ -216,6 +216,7 @@ refusals! {
     163 => NamedKeyEnabled ("objects under a deleted key are lost: disable it first, and see that nothing needs it"),
     164 => TooManyKeyVersions { max: u64 } ("an encryption key cannot have more than {max} versions: create another one"),
     171 => LastManager ("a space must keep a manager: make somebody else a manager first"),
+    201 => NameReserved ("at the top of a drive, this name is reserved for what others share with you"),
     204 => StaleFactors ("the password or the second factors were changed in the meantime"),
     205 => TooManyCodes { wait_ms: u64 } ("too many codes were wrong; try again in {wait_ms} ms"),
     206 => TooManyPasskeys { max: u64 } ("a user cannot have more than {max} passkeys"),

@@ -8,6 +8,7 @@ pub mod dav;
 pub mod helper_files;
 pub mod moves;
 pub mod query;
+pub mod shares_folder;
 pub mod transfer;
 pub mod twins;
 
@@ -144,7 +145,7 @@ pub struct RevisionRecord {
     /// The time of the file on the client's own disk, as the client reports it.
     pub client_modified_ms: Option<u64>,
     pub author: Author,
-    pub reason: RevisionReason,
+    pub origin: RevisionOrigin,
     /// Whether the revision is exempt from the thinning of old revisions.
     pub keep: bool,
     pub label: String,
@@ -156,6 +157,41 @@ pub struct Author {
     pub user: UserId,
     /// The name that the device gives itself, such as "web" or "laptop"; empty if it gives none.
     pub device: String,
+}
+
+/// Where and why a revision was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum RevisionOrigin {
+    #[tag(of = reason)]
+    ThisTree { reason: RevisionReason },
+    /// The revision has come along with its file's history. `entry` and `rev` are those that it had in the tree where
+    /// it was made, so that its WebDAV ETag stays the same.
+    #[tag(4, level = 4 as OTHER_TREE_LEVEL)]
+    OtherTree { reason: RevisionReason, entry: EntryId, rev: u64 },
+}
+
+impl RevisionOrigin {
+    pub fn reason(self) -> RevisionReason {
+        match self {
+            Self::ThisTree { reason } | Self::OtherTree { reason, .. } => reason,
+        }
+    }
+}
+
+impl From<RevisionReason> for RevisionOrigin {
+    fn from(reason: RevisionReason) -> Self {
+        Self::ThisTree { reason }
+    }
+}
+
+impl RevisionRecord {
+    /// Returns the entry and the number that this revision of `file` had in the tree where it was made.
+    pub fn first_numbers(&self, file: EntryId) -> (EntryId, u64) {
+        match self.origin {
+            RevisionOrigin::ThisTree { .. } => (file, self.rev),
+            RevisionOrigin::OtherTree { entry, rev, .. } => (entry, rev),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
@@ -437,10 +473,29 @@ pub enum MemberRole {
 }
 
 /// A note that lets a user find a folder that somebody else has shared. It gives no access.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Eq, Record)]
 #[record("shared record")]
 pub struct SharedRecord {
     pub noted_ms: u64,
+    /// Set if the share has come to its owner by a transfer.
+    #[since(level = 4)]
+    pub first: Option<FirstShare>,
+}
+
+/// A share as its member first had it, before its folder was given away. WebDAV keeps showing it at that path.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct FirstShare {
+    pub owner: UserId,
+    /// The name outlasts the user, who is often deleted after giving their folders away.
+    pub owner_name: String,
+    pub folder: EntryId,
+}
+
+impl SharedRecord {
+    /// Returns the note that replaces `existing`. It keeps the first share, unless another one is given.
+    pub(crate) fn renewed(existing: Option<Self>, noted_ms: u64, first: Option<&FirstShare>) -> Self {
+        Self { noted_ms, first: first.cloned().or(existing.and_then(|existing| existing.first)) }
+    }
 }
 
 impl EntryRecord {

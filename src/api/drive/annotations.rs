@@ -1,5 +1,5 @@
-//! What lists add to their files: the names of the authors, and the numbers of comments. Each takes one read for a
-//! whole page.
+//! What lists add to their files: the names of the authors, and the numbers of comments. Each takes at most one
+//! read for a whole page.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::EntryRecord;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
-use onggi_services::drive::feed::Item;
+use onggi_services::drive::feed::{Item, Page};
 use onggi_services::drive::shares::PlacedEntry;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -102,18 +102,18 @@ pub async fn annotate_entries(api: &DriveApi, actor: &Actor, entries: &[Entry]) 
     Ok(entries.iter().map(|entry| annotations.entry_json(actor, entry)).collect())
 }
 
-/// Like `annotate_entries`, for a page that may have removed entries.
-pub async fn annotate_items(api: &DriveApi, actor: &Actor, items: &[Item]) -> Result<Vec<EntryJson>> {
-    let mut live = Vec::with_capacity(items.len());
-    for item in items {
+/// Like `annotate_entries`, for a page of the feed, which comes with its comment counts.
+pub async fn annotate_page(api: &DriveApi, actor: &Actor, page: &Page) -> Result<Vec<EntryJson>> {
+    let mut users = BTreeSet::new();
+    for item in &page.items {
         if let Item::Entry(entry) = item {
-            live.push(entry);
+            users.extend(author_of(&entry.record));
         }
     }
-    let annotations = Annotations::read(api, actor, live).await?;
+    let annotations = Annotations { authors: Authors::read(api, actor, users).await?, comments: page.comments.clone() };
     let json = |item: &Item| match item {
         Item::Entry(entry) => annotations.entry_json(actor, entry),
         Item::Removed { .. } => EntryJson::from_item(actor, item),
     };
-    Ok(items.iter().map(json).collect())
+    Ok(page.items.iter().map(json).collect())
 }

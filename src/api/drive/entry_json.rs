@@ -201,7 +201,7 @@ impl RevisionJson {
             author: author(actor, &revision.author),
             author_deleted: None,
             device: revision.author.device.clone(),
-            reason: match revision.reason {
+            reason: match revision.origin.reason() {
                 RevisionReason::Upload => "upload",
                 RevisionReason::Copy => "copy",
                 RevisionReason::Restore => "restore",

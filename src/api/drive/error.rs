@@ -173,6 +173,7 @@ fn map_refusal(refusal: Refusal) -> DriveError {
         }
         Refusal::PathTooDeep => NameRule::TooDeep.into(),
         Refusal::PathTooLong => NameRule::PathTooLong.into(),
+        Refusal::NameReserved => NameRule::Reserved.into(),
         Refusal::LinkExpired => DriveError::new(StatusCode::GONE, "link_expired", refusal.to_string()),
         _ => map_by_kind(&Error::Refused(refusal)),
     }

@@ -178,6 +178,7 @@ fn from_refusal(refusal: Refusal) -> S3Error {
         Refusal::ChecksumAlgorithmMismatch
         | Refusal::PathTooDeep
         | Refusal::PathTooLong
+        | Refusal::NameReserved
         | Refusal::InvalidMove
         | Refusal::TooManyRanges { .. }
         | Refusal::TooManyEntries { .. } => S3Error::invalid_request(refusal.to_string()),

@@ -51,6 +51,9 @@ pub enum NameRule {
     Ending,
     #[error("`{0}` is the name of a device on Windows, with any extension")]
     Device(String),
+    /// Only the tree checks this rule, because a folder from an earlier release may have such a name.
+    #[error("at the top of a drive, this name is reserved for what others share with you")]
+    Reserved,
     #[error("a path has at most {PATH_BYTES_MAX} bytes")]
     PathTooLong,
     #[error("a path has at most {DEPTH_MAX} names")]
@@ -70,6 +73,7 @@ impl NameRule {
             Self::Character(_) | Self::Disk => "character",
             Self::Ending => "ending",
             Self::Device(_) => "device_name",
+            Self::Reserved => "reserved",
             Self::PathTooLong => "path_too_long",
             Self::TooDeep => "too_deep",
             Self::NotAbsolute => "not_absolute",
@@ -86,6 +90,7 @@ impl NameRule {
             Self::Character(_) | Self::Disk => Reason::NameInvalidOnWindows,
             Self::Ending => Reason::NameEndsBadly,
             Self::Device(_) => Reason::NameIsDevice,
+            Self::Reserved => Reason::NameReserved,
             Self::PathTooLong => Reason::PathTooLong,
             Self::TooDeep => Reason::PathTooDeep,
             Self::NotAbsolute => Reason::PathNotAbsolute,

@@ -293,6 +293,7 @@ reasons! {
     "name_invalid_on_windows" => NameInvalidOnWindows,
     "name_ends_badly" => NameEndsBadly,
     "name_is_device" => NameIsDevice,
+    "name_reserved" => NameReserved,
     "path_too_long" => PathTooLong,
     "path_too_deep" => PathTooDeep,
     "path_not_absolute" => PathNotAbsolute,

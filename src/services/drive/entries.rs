@@ -128,8 +128,8 @@ impl DriveService {
         }
         if let Ok(old_path) = tree_path(&item.path) {
             match self.restore_item(actor, &item, Some(old_path)).await {
-                // A file has taken the name of one of the folders.
-                Err(Error::Refused(Refusal::NotAFolder)) => {}
+                // A file has taken the name of one of the folders, or no folder may have it any more.
+                Err(Error::Refused(Refusal::NotAFolder | Refusal::NameReserved)) => {}
                 restored => return restored,
             }
         }

@@ -4,7 +4,7 @@
 //! A listing of several pages shows the state at its first page. Entries that have changed since then are omitted from
 //! later pages, and are returned with the changes that follow the listing.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::dav::{self, DavRecord};
 use onggi_cluster::metadata::tree::query::{ChangesAfter, EntryLocation, TreeEvent, Walk};
-use onggi_cluster::metadata::tree::{self, TrashRecord};
+use onggi_cluster::metadata::tree::{self, TrashRecord, comments};
 use onggi_cluster::metadata::view::MetadataView;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -63,8 +63,18 @@ pub enum Item {
 #[derive(Clone, Debug)]
 pub struct Page {
     pub items: Vec<Item>,
+    /// The number of comments for those of the files that have any.
+    pub comments: BTreeMap<EntryId, u64>,
     pub next: Position,
     pub has_more: bool,
+}
+
+fn count_comments(view: &dyn MetadataView, tree: TreeSpace, items: &[Item]) -> ClusterResult<BTreeMap<EntryId, u64>> {
+    let files = items.iter().filter_map(|item| match item {
+        Item::Entry(entry) if !entry.record.is_folder() => Some(entry.record.id),
+        Item::Entry(_) | Item::Removed { .. } => None,
+    });
+    comments::counts(view, tree, &files.collect())
 }
 
 /// Returns a number that rises with each change of an entry. A copy counts only once it is linked.
@@ -107,14 +117,15 @@ impl Listing<'_> {
         let page = tree::query::walk(view, tree, &walk)?;
         let top = folder.path.trim_end_matches('/');
         let entry = |path: String, record| Item::Entry(Entry { path: format!("{top}/{path}"), record });
-        let items = page.entries.into_iter().map(|walked| entry(walked.path, walked.record)).collect();
+        let items: Vec<Item> = page.entries.into_iter().map(|walked| entry(walked.path, walked.record)).collect();
+        let comments = count_comments(view, tree, &items)?;
         let has_more = page.next.is_some();
         let stage = match page.next {
             Some(after) => Stage::Listing { seq, after },
             None => Stage::Changes { seq, within: None },
         };
         let next = Position { tree: tree.0.bucket, folder: folder.record.id, recursive, stage };
-        Ok(Page { items, next, has_more })
+        Ok(Page { items, comments, next, has_more })
     }
 }
 
@@ -231,7 +242,7 @@ impl DriveService {
     ) -> Result<Page> {
         let owner = actor.principal.owner_key();
         let Position { tree: cursor_tree, folder, recursive, .. } = position.clone();
-        let (items, next, has_more) = self
+        let (items, comments, next, has_more) = self
             .read_within(actor, move |view, scope| {
                 let tree = scope.tree;
                 let Some(record) = tree::query::tree(view, owner, tree.0.bucket)? else { return Ok(None) };
@@ -241,13 +252,14 @@ impl DriveService {
                     return Ok(None);
                 }
                 let page = tree::query::changes(view, tree, folder, recursive, &after, limit)?;
-                let items = page.events.into_iter().map(|event| scope.visible_item(event.into())).collect();
-                Ok(Some((items, page.next, page.has_more)))
+                let items: Vec<Item> = page.events.into_iter().map(|event| scope.visible_item(event.into())).collect();
+                let comments = count_comments(view, tree, &items)?;
+                Ok(Some((items, comments, page.next, page.has_more)))
             })
             .await?
             .ok_or(Error::CursorReset)?;
         let stage = Stage::Changes { seq: next.seq, within: next.within };
-        Ok(Page { items, next: Position { stage, ..position }, has_more })
+        Ok(Page { items, comments, next: Position { stage, ..position }, has_more })
     }
 
     /// Returns whether `next_page` would return something.

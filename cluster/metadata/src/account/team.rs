@@ -18,8 +18,8 @@ use crate::id::{EntryId, UserId};
 use crate::key::{self, Key, SystemKey, SystemSpace};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::query::rows;
-use crate::tree::SharedRecord;
 use crate::tree::query::shared_folder::Shared;
+use crate::tree::{FirstShare, SharedRecord};
 use crate::view::{MetadataView, first_keys, record};
 
 const TEAMS_MAX: usize = 10_000;
@@ -75,8 +75,9 @@ pub enum TeamChange {
     #[tag(4, level = 3)]
     FollowGroups { user: UserId, groups: Vec<TeamName> },
     /// Like `OwnerChange::NoteShared`, for a team.
-    #[tag(5, level = 3)]
-    NoteShare { team: UserId, by: UserId, folder: EntryId },
+    #[tag(5, level = 3, omits(first))]
+    #[tag(196, level = 4, unwraps(first))]
+    NoteShare { team: UserId, by: UserId, folder: EntryId, first: Option<FirstShare> },
     /// Removes the share note, unless it was renewed since `noted_ms`.
     #[tag(6, level = 3)]
     ForgetShare { team: UserId, by: UserId, folder: EntryId, noted_ms: u64 },
@@ -141,7 +142,8 @@ pub fn teams_of(view: &dyn MetadataView, user: UserId) -> Result<Vec<(UserId, Te
 pub fn shares(view: &dyn MetadataView, team: UserId) -> Result<Vec<Shared>> {
     rows(view, &SystemSpace.team_shares(team), usize::MAX, |key, value| match key {
         Key::System(SystemKey::TeamShare { by, folder, .. }) => {
-            Ok(Shared { by, folder, noted_ms: SharedRecord::from_bytes(value)?.noted_ms })
+            let SharedRecord { noted_ms, first } = SharedRecord::from_bytes(value)?;
+            Ok(Shared { by, folder, noted_ms, first })
         }
         other => Err(key::out_of_place(&other)),
     })
@@ -222,10 +224,10 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TeamChange) -> Decision<Out
         }
         TeamChange::RemoveFromTeam { team, user } => leave(draft, *team, *user)?,
         TeamChange::FollowGroups { user, groups } => sync_with_groups(draft, *user, groups)?,
-        TeamChange::NoteShare { team, by, folder } => note_share(draft, *team, *by, *folder)?,
+        TeamChange::NoteShare { team, by, folder, first } => note_share(draft, *team, *by, *folder, first.as_ref())?,
         TeamChange::ForgetShare { team, by, folder, noted_ms } => {
             let key = SystemSpace.team_share(*team, *by, *folder);
-            if draft.get::<SharedRecord>(&key)? == Some(SharedRecord { noted_ms: *noted_ms }) {
+            if draft.get::<SharedRecord>(&key)?.is_some_and(|note| note.noted_ms == *noted_ms) {
                 draft.delete(key);
             }
         }
@@ -344,14 +346,20 @@ fn sync_with_groups(draft: &mut Draft<'_>, user: UserId, groups: &[TeamName]) ->
     Ok(())
 }
 
-fn note_share(draft: &mut Draft<'_>, team: UserId, by: UserId, folder: EntryId) -> Decision<()> {
+fn note_share(
+    draft: &mut Draft<'_>,
+    team: UserId,
+    by: UserId,
+    folder: EntryId,
+    first: Option<&FirstShare>,
+) -> Decision<()> {
     existing(draft, team)?;
     let key = SystemSpace.team_share(team, by, folder);
     let others = SystemSpace.team_shares_by(team, by);
     if !draft.exists(&key)? && first_keys(draft.view(), &others, SHARES_PER_USER_MAX)?.len() == SHARES_PER_USER_MAX {
         return Err(Refusal::TooManyEntries { limit: SHARES_PER_USER_MAX as u64 }.into());
     }
-    let note = SharedRecord { noted_ms: draft.time_ms };
+    let note = SharedRecord::renewed(draft.get(&key)?, draft.time_ms, first);
     draft.put(key, &note);
     Ok(())
 }

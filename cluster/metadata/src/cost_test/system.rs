@@ -108,7 +108,12 @@ fn fill_teams(bed: &mut Bed) {
         bed.commit(SystemChange::ChangeTeam(TeamChange::CreateTeam { name: team_named(&format!("t{number}")) }));
         let team = big_team(bed);
         bed.commit(SystemChange::ChangeTeam(TeamChange::AddToTeam { team, user: UserId(ANN.0 + 1 + number) }));
-        bed.commit(SystemChange::ChangeTeam(TeamChange::NoteShare { team, by: ANN, folder: EntryId(number) }));
+        bed.commit(SystemChange::ChangeTeam(TeamChange::NoteShare {
+            team,
+            by: ANN,
+            folder: EntryId(number),
+            first: None,
+        }));
     }
 }
 
@@ -122,7 +127,7 @@ fn teams(bed: &mut Bed) {
     bed.linear(change(TeamChange::FollowGroups { user: ANN, groups: vec![team_named("group")] }));
     bed.flat(change(TeamChange::FollowGroups { user: UserId::ROOT, groups: vec![team_named("group")] }));
     bed.linear(change(TeamChange::CreateForGroups { groups: vec![team_named("empty")] }));
-    bed.linear(change(TeamChange::NoteShare { team, by: ANN, folder }));
+    bed.linear(change(TeamChange::NoteShare { team, by: ANN, folder, first: None }));
     bed.flat(change(TeamChange::ForgetShare { team, by: ANN, folder, noted_ms: bed.time_ms }));
     bed.flat(change(TeamChange::NoteDepartures { space: UserId::ROOT, team, users: vec![ANN] }));
     bed.flat(change(TeamChange::ForgetDepartures { departures: any() }));

@@ -111,7 +111,7 @@ pub(super) fn fill(bed: &mut Bed) {
         bed.commit(create_session(number));
         bed.commit(append(number));
         bed.commit(TreeChange::SetMember { folder, user: UserId(2 + number as u64), role: MemberRole::Editor });
-        bed.commit(OwnerChange::NoteShared { by: ANN, folder: EntryId(number as u64) });
+        bed.commit(OwnerChange::NoteShared { by: ANN, folder: EntryId(number as u64), first: None });
     }
     for number in 0..bed.size {
         let entry = changed(bed.commit(put(&format!("wide/{number:03}")))).entry.id;
@@ -266,7 +266,8 @@ fn sharing(bed: &mut Bed) {
     bed.flat(TreeChange::RemoveMember { folder, user: ANN });
     bed.linear(TreeChange::SetMember { folder, user: ANN, role: MemberRole::Viewer });
     bed.flat(TreeChange::StepDown { user: ANN, role: Some(MemberRole::Viewer), successor: None });
-    bed.linear(OwnerChange::NoteShared { by: ANN, folder: EntryId(u64::MAX) });
+    bed.linear(OwnerChange::NoteShared { by: ANN, folder: EntryId(u64::MAX), first: None });
+    bed.linear(OwnerChange::NoteShared { by: ANN, folder: EntryId(u64::MAX), first: any() });
     bed.flat(OwnerChange::ForgetShared { by: ANN, folder: EntryId(u64::MAX), noted_ms: bed.time_ms });
     bed.flat(TreeChange::SetDav { entry: folder, next: DavRecord { step: 1, ..DavRecord::default() } });
     bed.flat(note_twin(bed.size, folder));

@@ -47,7 +47,7 @@ fn revision() -> RevisionRecord {
         modified_ms: 1_790_000_000_000,
         client_modified_ms: Some(1_700_000_000_000),
         author: author(),
-        reason: RevisionReason::Upload,
+        origin: RevisionReason::Upload.into(),
         keep: true,
         label: "final".to_owned(),
     }
@@ -170,7 +170,7 @@ pub(super) fn records() -> Vec<Sample> {
         content: Content::Empty,
         content_hash: None,
         client_modified_ms: None,
-        reason: RevisionReason::Restore,
+        origin: RevisionReason::Restore.into(),
         keep: false,
         label: String::new(),
         ..revision()
@@ -195,7 +195,7 @@ pub(super) fn records() -> Vec<Sample> {
         Sample::from_record("place: live", &PlaceRecord::Live { parent: EntryId(300), name: name("Ä") }),
         Sample::from_record("place: trashed", &PlaceRecord::Trashed { seq: 300 }),
         Sample::from_record("revision", &other),
-        Sample::from_record("revision: copy", &RevisionRecord { reason: RevisionReason::Copy, ..revision() }),
+        Sample::from_record("revision: copy", &RevisionRecord { origin: RevisionReason::Copy.into(), ..revision() }),
         Sample::from_record("change: entry", &ChangeRecord::Entry(EntryId(300))),
         Sample::from_record("change: vacated", &ChangeRecord::Vacated { parent: EntryId(300), key: "ä".to_owned() }),
         Sample::from_record("vacated", &vacated),
@@ -230,7 +230,7 @@ pub(super) fn records() -> Vec<Sample> {
         Sample::from_record("link: drop", &LinkRecord { downloads_max: None, ..link(LinkRole::Drop) }),
         Sample::from_record("member: viewer", &MemberRecord { role: MemberRole::Viewer, since_ms: 1_790_000_000_000 }),
         Sample::from_record("member: editor", &MemberRecord { role: MemberRole::Editor, since_ms: 300 }),
-        Sample::from_record("shared", &SharedRecord { noted_ms: 1_790_000_000_000 }),
+        Sample::from_record("shared", &SharedRecord { noted_ms: 1_790_000_000_000, first: None }),
         Sample::from_record("upload reserve", &UploadReserveRecord { bytes: 70_000, received: 300 }),
     ]
 }
@@ -392,7 +392,7 @@ pub(super) fn changes() -> Vec<OwnerChange> {
                 quota_bytes: Some(300),
                 change: TreeChange::RemoveMember { folder: EntryId(300), user: UserId(300) },
             },
-            OwnerChange::NoteShared { by: UserId(7), folder: EntryId(300) },
+            OwnerChange::NoteShared { by: UserId(7), folder: EntryId(300), first: None },
             OwnerChange::ForgetShared { by: UserId(7), folder: EntryId(300), noted_ms: 1_790_000_000_000 },
         ])
         .collect()

@@ -63,8 +63,9 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
     let outcome = match change.origin {
         PathOrigin::Below(below) => {
             below::check(&tree, below)?;
-            // The other region has already decided which entry is which, so saves are not detected again.
+            // The other region has already decided which entry is which, and which names they have.
             tree.detects_saves = false;
+            tree.reserves_names = false;
             if let Some(kept) = &below.kept {
                 let copy = below::with_root_paths(&tree, below.folder, &below::kept_revision_copy(kept))?;
                 decide(&mut tree, &copy)?;

@@ -3,7 +3,7 @@
 
 use crate::field::Field;
 use crate::id::EntryId;
-use crate::tree::command::{AutoRename, Brake};
+use crate::tree::command::AutoRename;
 use crate::tree::{Totals, TreePath};
 
 /// An entry that is being moved out of a tree. While it is listed, every change in it raises its `last_change`.
@@ -25,9 +25,10 @@ pub enum MoveAcrossStep {
     /// Ends the move, and leaves the source as it is.
     #[tag(3)]
     CancelMove,
-    /// Ends the move, and puts the source into the trash. Refused unless `seq` is its `last_change`.
+    /// Ends the move, and puts the source into the trash. Refused unless `seq` is its `last_change`. The brake on mass
+    /// deletion does not count it, because the entry lives on in the other tree.
     #[tag(4)]
-    TrashSource { entry: EntryId, seq: u64, brake: Brake },
+    TrashSource { entry: EntryId, seq: u64 },
     /// Puts a hidden copy at `to` in the target. With `is_file`, the copy holds one file, which goes there instead.
     /// Refused unless the contents of the copy have these totals, if they are given.
     #[tag(5)]

@@ -33,6 +33,7 @@ mod mirror;
 mod model;
 mod path_limits;
 mod recent;
+mod reserved_names;
 mod rewind;
 mod saves;
 mod scenarios;

@@ -79,7 +79,7 @@ mod tests {
             modified_ms,
             client_modified_ms: None,
             author: Author { user: crate::id::UserId(1), device: String::new() },
-            reason: RevisionReason::Upload,
+            origin: RevisionReason::Upload.into(),
             keep: false,
             label: label.to_owned(),
         }

@@ -22,7 +22,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::annotations::annotate_items;
+use crate::annotations::annotate_page;
 use crate::entry_json::EntryJson;
 use crate::error::Result;
 use crate::long_poll::{self, Waited};
@@ -166,7 +166,7 @@ pub fn open_cursor(api: &DriveApi, actor: &Actor, cursor: &str) -> Result<Positi
 
 async fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> Result<PageJson> {
     Ok(PageJson {
-        entries: annotate_items(api, actor, &page.items).await?,
+        entries: annotate_page(api, actor, page).await?,
         cursor: api.cursors_of(actor).seal(actor.principal.user, &page.next),
         has_more: page.has_more,
     })

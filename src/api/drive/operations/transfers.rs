@@ -199,7 +199,15 @@ pub async fn follow(
     let root = arguments.root.as_deref().map(request::shared_root).transpose()?;
     let owner = root.map_or(actor.user(), |root| root.owner);
     let entry = text_form::parse_entry_id(&arguments.from).ok_or_else(not_found)?;
-    let (owner, entry) = api.services().transfers.follow(owner, entry).await?.ok_or_else(not_found)?;
+    let transfers = &api.services().transfers;
+    let mut followed = transfers.follow(owner, entry).await?;
+    if followed.is_none() && transfers.is_purged(owner, entry).await? {
+        // Without the original, only the caller's shares remember where they came from.
+        let shares = api.shares().first_shared_by(&actor, owner).await?;
+        let share = shares.iter().find(|shared| shared.first_root().folder == entry);
+        followed = share.map(|shared| (shared.root.owner, shared.root.folder));
+    }
+    let (owner, entry) = followed.ok_or_else(not_found)?;
     let places = if owner == actor.user() {
         vec![actor]
     } else {

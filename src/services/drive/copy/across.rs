@@ -40,14 +40,16 @@ impl CrossTreeCopy {
 }
 
 impl DriveService {
+    /// Returns whether all nodes run a release that moves an entry's history to another tree.
+    pub fn can_move_with_history(&self) -> bool {
+        self.metadata.level() >= TreeChange::MOVE_ACROSS_LEVEL
+    }
+
     /// Copies or moves an entry to another tree, and returns the copy.
     pub async fn copy_across(&self, request: CrossTreeCopy) -> Result<Entry> {
         let service = self.clone();
         run_to_completion(async move {
-            if request.mode == WriteMode::Add
-                && !request.is_temporary
-                && service.metadata.level() >= TreeChange::MOVE_ACROSS_LEVEL
-            {
+            if request.mode == WriteMode::Add && !request.is_temporary && service.can_move_with_history() {
                 let CrossTreeCopy { from, source, to, path, is_move, .. } = request;
                 let rev = source.record.file().map(|file| file.head.rev);
                 let source = At::Entry(source.record.id);

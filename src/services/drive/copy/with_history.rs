@@ -22,7 +22,6 @@ use crate::drive::actor::{RenameReason, TreeScope};
 use crate::drive::copy::Relocation;
 use crate::drive::entries::Entry;
 use crate::drive::feed::tree_version;
-use crate::drive::rewind::BRAKE;
 use crate::drive::transfer::mirror::{Mirror, Revisions};
 use crate::drive::transfer::side::TransferSide;
 use crate::error::{Error, Result};
@@ -223,8 +222,7 @@ impl Attempt<'_> {
 
     /// Ends a move whose copy has been placed. If the source must stay, the copy is taken back.
     async fn trash_source(&mut self, source: &Source, placed: &Entry) -> Result<()> {
-        let step =
-            MoveAcrossStep::TrashSource { entry: source.record.id, seq: source.record.last_change(), brake: BRAKE };
+        let step = MoveAcrossStep::TrashSource { entry: source.record.id, seq: source.record.last_change() };
         match self.drive.change_entry(&self.request.from, self.change(step)).await {
             Ok(_) => Ok(()),
             // The source is in the trash already, perhaps through a retry by the same client.

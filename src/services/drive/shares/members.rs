@@ -13,12 +13,12 @@ use onggi_cluster::metadata::account::{self, UserRecord, team};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::{MemberRecord, MemberRole};
+use onggi_cluster::metadata::tree::{FirstShare, MemberRecord, MemberRole};
 use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 
 use super::ShareService;
-use super::teams::ShareNote;
+use super::teams::{ShareNote, first_share};
 use crate::accounts::address;
 use crate::drive::actor::{Actor, Member};
 use crate::drive::departure::postponed;
@@ -59,6 +59,15 @@ pub struct SharedWithMe {
     pub actor: Actor,
     /// The shared folder or file.
     pub top: Entry,
+    /// Set if the user had the share before its folder was given to the present owner.
+    pub first: Option<FirstShare>,
+}
+
+impl SharedWithMe {
+    /// Returns the share as the user first had it, which no transfer changes.
+    pub fn first_root(&self) -> SharedRoot {
+        self.first.as_ref().map_or(self.root, |first| SharedRoot { owner: first.owner, folder: first.folder })
+    }
 }
 
 impl ShareService {
@@ -78,7 +87,9 @@ impl ShareService {
         self.check_shareable(actor, folder, role).await?;
         let check = &actor.principal.credential_check;
         postponed::finish_for_user(&self.metadata, check, member.id, BTreeSet::from([owner])).await?;
-        self.metadata.commit(check, member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
+        self.metadata
+            .commit(check, member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder, first: None })
+            .await?;
         self.set_member_and_notify(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder, Some(role));
         let members = self.drive.members(actor, folder).await?;
@@ -193,28 +204,50 @@ impl ShareService {
         Ok(())
     }
 
-    /// Returns the users who may share something with the actor, in the order of their ids. It does not read their trees.
-    pub async fn sharers(&self, actor: &Actor) -> Result<Vec<Principal>> {
-        let users: BTreeSet<UserId> =
-            self.share_notes(actor.principal.user).await?.into_keys().map(|(by, _)| by).collect();
-        let mut found = Vec::new();
+    /// Returns the names of the users from whom the actor may have a share, which may have been given away since. It does
+    /// not read their trees.
+    pub async fn first_owners(&self, actor: &Actor) -> Result<BTreeMap<UserId, String>> {
+        let mut names = BTreeMap::new();
+        let mut users = BTreeSet::new();
+        for ((owner, _), notes) in self.share_notes(actor.principal.user).await? {
+            if let Some(first) = first_share(&notes) {
+                names.insert(first.owner, first.owner_name.clone());
+            } else {
+                users.insert(owner);
+            }
+        }
         for users in Vec::from_iter(users).chunks(LOOKUPS_MAX) {
             let lookups =
                 users.iter().map(|user| self.accounts.principal(*user, actor.principal.credential_check.clone()));
             let principals = try_join_all(lookups).await?;
-            found.extend(principals.into_iter().flatten());
+            names.extend(principals.into_iter().flatten().map(|owner| (owner.user, owner.name)));
         }
-        Ok(found)
+        Ok(names)
     }
 
     /// Returns the folders and files that the actor or their teams are members of, from the owner `owner_filter` or from all
     /// owners. Each appears once, with the highest role.
     pub async fn shared_with(&self, actor: &Actor, owner_filter: Option<UserId>) -> Result<Vec<SharedWithMe>> {
+        let mut notes = self.share_notes(actor.principal.user).await?;
+        notes.retain(|(owner, _), _| owner_filter.is_none_or(|wanted| wanted == *owner));
+        self.resolve_shares(actor, notes).await
+    }
+
+    /// Returns the shares that the actor first had from this user, whoever owns them now.
+    pub async fn first_shared_by(&self, actor: &Actor, user: UserId) -> Result<Vec<SharedWithMe>> {
+        let mut notes = self.share_notes(actor.principal.user).await?;
+        notes.retain(|(owner, _), notes| first_share(notes).map_or(*owner, |first| first.owner) == user);
+        self.resolve_shares(actor, notes).await
+    }
+
+    async fn resolve_shares(
+        &self,
+        actor: &Actor,
+        notes: BTreeMap<(UserId, EntryId), Vec<ShareNote>>,
+    ) -> Result<Vec<SharedWithMe>> {
         let mut rows = Vec::new();
-        for ((owner, folder), notes) in self.share_notes(actor.principal.user).await? {
-            if owner_filter.is_none_or(|owner_filter| owner_filter == owner) {
-                rows.push((SharedRoot { owner, folder }, notes));
-            }
+        for ((owner, folder), notes) in notes {
+            rows.push((SharedRoot { owner, folder }, notes));
         }
         self.finish_departures(&actor.principal, rows.iter().map(|row| row.0).collect()).await?;
         let mut found = Vec::new();
@@ -241,7 +274,8 @@ impl ShareService {
                         let owner = as_member.principal.name.clone();
                         let actor = with_membership(as_member, team, member.role);
                         let name = if root.folder == EntryId::ROOT { owner.clone() } else { name };
-                        return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top }));
+                        let first = first_share(notes).cloned();
+                        return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top, first }));
                     }
                     Membership::Trashed => false,
                     Membership::NotAMember => true,
@@ -250,7 +284,7 @@ impl ShareService {
         };
         for note in notes {
             if is_gone && note.noted_ms + NOTE_GRACE.as_millis() as u64 <= self.metadata.earliest_ms() {
-                self.delete_note(&actor.principal, root, *note).await?;
+                self.delete_note(&actor.principal, root, note).await?;
             }
         }
         Ok(None)

@@ -10,9 +10,9 @@ use onggi_cluster::metadata::account::team::{self, TeamChange};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::shared_folder::{self, Shared};
+use onggi_cluster::metadata::tree::{FirstShare, MemberRole};
 
 use super::members::audit;
 use super::{FolderMember, Result, ShareService, SharedRoot};
@@ -26,11 +26,16 @@ const SUGGESTIONS_MAX: usize = 10;
 type Names = BTreeMap<UserId, String>;
 
 /// A hint that a folder may be shared with a user. It gives no access.
-#[derive(Clone, Copy)]
 pub(super) struct ShareNote {
     /// The team that the note belongs to. `None` if it is the user's own note.
     pub(super) team: Option<UserId>,
     pub(super) noted_ms: u64,
+    first: Option<FirstShare>,
+}
+
+/// Returns where a share was before its folder was given away, if one of its notes says so.
+pub(super) fn first_share(notes: &[ShareNote]) -> Option<&FirstShare> {
+    notes.iter().find_map(|note| note.first.as_ref())
 }
 
 impl ShareService {
@@ -39,7 +44,7 @@ impl ShareService {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
         self.check_shareable(actor, folder, role).await?;
-        let note = TeamChange::NoteShare { team: team.id, by: actor.principal.user, folder };
+        let note = TeamChange::NoteShare { team: team.id, by: actor.principal.user, folder, first: None };
         self.metadata.commit_system(SystemChange::ChangeTeam(note)).await?;
         let should_notify = self.mail.has_server()
             && self.drive.members(actor, folder).await?.iter().all(|(grantee, _)| *grantee != team.id);
@@ -120,14 +125,16 @@ impl ShareService {
         let mut notes = BTreeMap::<(UserId, EntryId), Vec<ShareNote>>::new();
         for (team, row) in own.into_iter().map(|row| (None, row)).chain(team_notes) {
             if row.by != user {
-                notes.entry((row.by, row.folder)).or_default().push(ShareNote { team, noted_ms: row.noted_ms });
+                // The giver may be in the team, but never had the folder as a share.
+                let first = row.first.filter(|first| first.owner != user);
+                notes.entry((row.by, row.folder)).or_default().push(ShareNote { team, noted_ms: row.noted_ms, first });
             }
         }
         Ok(notes)
     }
 
     /// Deletes a note of the user, unless it was renewed.
-    pub(super) async fn delete_note(&self, principal: &Principal, root: SharedRoot, note: ShareNote) -> Result<()> {
+    pub(super) async fn delete_note(&self, principal: &Principal, root: SharedRoot, note: &ShareNote) -> Result<()> {
         let by = root.owner;
         let folder = root.folder;
         let noted_ms = note.noted_ms;

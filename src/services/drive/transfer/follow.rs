@@ -7,16 +7,23 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::transfer::{self, TransferEnd, TransferRecord, TransferState};
-use onggi_cluster::metadata::tree::{self, PlaceRecord};
-use onggi_cluster::metadata::view::MetadataView;
+use onggi_cluster::metadata::tree::query::DEPTH_MAX;
+use onggi_cluster::metadata::tree::{self, PlaceRecord, VacatedRecord};
+use onggi_cluster::metadata::view::{MetadataView, record};
 
 use crate::drive::name;
-use crate::drive::transfer::mirror::names_below;
 use crate::drive::transfer::{DEVICE, TransferService, actor_of};
 use crate::error::Result;
 
 /// The most transfers in a row that are followed.
 const HOPS_MAX: usize = 8;
+
+/// An entry on the way from the folder that was given away down to the entry that is followed.
+struct Original {
+    /// The folded name.
+    key: String,
+    created_ms: u64,
+}
 
 impl TransferService {
     /// Returns the present owner and id of an entry that has left the drive of `owner` by a transfer.
@@ -39,21 +46,25 @@ impl TransferService {
         Ok(followed)
     }
 
+    /// Returns whether an entry is not even in the trash any more, or its drive was deleted.
+    pub async fn is_purged(&self, owner: UserId, entry: EntryId) -> Result<bool> {
+        let found = self.read_drive_of(owner, move |view, tree| tree::query::find_anywhere(view, tree, entry)).await?;
+        Ok(found.flatten().is_none())
+    }
+
     /// Returns the copy of an entry that has left with this transfer, and has not been restored since.
     async fn copy_of(&self, job: &TransferRecord, entry: EntryId) -> Result<Option<EntryId>> {
         let Some(copy) = job.copy else { return Ok(None) };
         let folder = job.folder;
-        let names = self.read_drive_of(job.from, move |view, tree| {
-            if is_restored(view, tree, folder)? { Ok(None) } else { names_below(view, tree, folder, entry) }
+        let path = self.read_drive_of(job.from, move |view, tree| {
+            if is_restored(view, tree, folder)? { Ok(None) } else { originals_below(view, tree, folder, entry) }
         });
         // After the giver was deleted, only the folder itself is known.
-        let Some(names) = names.await?.unwrap_or_else(|| (entry == folder).then(Vec::new)) else { return Ok(None) };
+        let Some(path) = path.await?.unwrap_or_else(|| (entry == folder).then(Vec::new)) else { return Ok(None) };
         let found = self.read_drive_of(job.to, move |view, tree| {
             let mut entry = copy;
-            for stored_name in &names {
-                let Some(child) = tree::query::occupant(view, tree, entry, &name::folded(stored_name))? else {
-                    return Ok(None);
-                };
+            for original in &path {
+                let Some(child) = arrived_in(view, tree, entry, original)? else { return Ok(None) };
                 entry = child;
             }
             Ok(Some(entry))
@@ -72,6 +83,48 @@ impl TransferService {
         let Some(found) = found else { return Ok(None) };
         self.drive.read_existing(&actor_of(found), query).await
     }
+}
+
+/// Returns the entries that lead from a folder to an entry in it. The folder may be in the trash.
+fn originals_below(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    mut entry: EntryId,
+) -> onggi_cluster::Result<Option<Vec<Original>>> {
+    let mut path = Vec::new();
+    while entry != folder {
+        match tree::query::find_anywhere(view, space, entry)? {
+            Some((found, PlaceRecord::Live { parent, name: stored })) if path.len() <= DEPTH_MAX => {
+                path.push(Original { key: name::folded(&stored.name), created_ms: found.created_ms });
+                entry = parent;
+            }
+            _ => return Ok(None),
+        }
+    }
+    path.reverse();
+    Ok(Some(path))
+}
+
+/// Returns the copy of an entry that arrived in `folder`. The new owner may have moved it since, and given its name to
+/// another entry. A copy has the time of creation of its original.
+fn arrived_in(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    original: &Original,
+) -> onggi_cluster::Result<Option<EntryId>> {
+    let occupant = tree::query::occupant(view, space, folder, &original.key)?;
+    let Some(vacated) = record::<VacatedRecord>(view, &space.vacated(folder, &original.key))? else {
+        return Ok(occupant);
+    };
+    for entry in [vacated.entry].into_iter().chain(occupant) {
+        let found = tree::query::find_anywhere(view, space, entry)?;
+        if found.is_some_and(|(found, _)| found.created_ms == original.created_ms) {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether the original of a transfer has left the trash since, even if it was deleted again. The original and

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::account::team::TeamChange;
-use onggi_cluster::metadata::key::TreeSpace;
+use onggi_cluster::metadata::key::{OwnerSpace, SystemSpace, TreeSpace};
 use onggi_cluster::metadata::limits::MEDIA_TYPE_BYTES;
 use onggi_cluster::metadata::object::Content;
 use onggi_cluster::metadata::object::command::NewContent;
@@ -19,7 +19,8 @@ use onggi_cluster::metadata::tree::query::DEPTH_MAX;
 use onggi_cluster::metadata::tree::transfer::attachment::{self, Attachment};
 use onggi_cluster::metadata::tree::transfer::{ArrivingEntry, TransferStep};
 use onggi_cluster::metadata::tree::{
-    self, Author, EntryRecord, LinkRecord, PlaceRecord, RevisionReason, RevisionRecord, comments, dav,
+    self, Author, EntryRecord, FirstShare, LinkRecord, PlaceRecord, RevisionOrigin, RevisionReason, RevisionRecord,
+    SharedRecord, comments, dav,
 };
 use onggi_cluster::metadata::view::{MetadataView, record};
 
@@ -194,7 +195,7 @@ impl Mirror {
                 modified_ms,
                 client_modified_ms: head.client_modified_ms.or(Some(head.modified_ms)),
                 author: author.clone(),
-                reason: RevisionReason::Copy,
+                origin: RevisionReason::Copy.into(),
                 keep: false,
                 label: String::new(),
                 ..head
@@ -202,6 +203,11 @@ impl Mirror {
             source.revisions = Vec::from_iter(head);
         } else if source.record.totals().revisions > REVISIONS_MAX {
             return Err(Error::Refused(Refusal::TooManyEntries { limit: REVISIONS_MAX }));
+        } else if self.to.drive.metadata.level() >= RevisionOrigin::OTHER_TREE_LEVEL {
+            for revision in &mut source.revisions {
+                let (entry, rev) = revision.first_numbers(entry);
+                revision.origin = RevisionOrigin::OtherTree { reason: revision.origin.reason(), entry, rev };
+            }
         }
         let mut copied = 0;
         if let Some(existing) = self.occupant(destination).await? {
@@ -267,23 +273,22 @@ impl Mirror {
                 let page = attachment::attachments(view, tree, &from, ATTACHMENTS_PER_COMMAND)?;
                 let mut inside = Vec::new();
                 for (entry, attached) in page.attachments {
-                    inside.extend(names_below(view, tree, folder, entry)?.map(|names| (names, attached)));
+                    inside.extend(names_below(view, tree, folder, entry)?.map(|names| (names, (entry, attached))));
                 }
                 Ok((inside, page.next))
             });
             let (inside, next) = page.await?;
-            let mut attachments = self.locate(inside).await?;
-            // An owner is no member of their own folder.
-            let owner = self.to.user();
-            attachments.retain(|(_, attached)| match attached {
-                Attachment::Member { user, .. } => with_members && *user != owner,
-                Attachment::Properties(_) | Attachment::Comment(_) => true,
-            });
+            let mut attachments = Vec::new();
             let mut notes = Vec::new();
-            for (entry, attached) in &attachments {
-                if let Attachment::Member { user, .. } = attached {
-                    notes.push(self.write_share_note(*user, *entry));
+            for (copy, (original, attached)) in self.locate(inside).await? {
+                if let Attachment::Member { user, .. } = &attached {
+                    // An owner is no member of their own folder.
+                    if !with_members || *user == self.to.user() {
+                        continue;
+                    }
+                    notes.push(self.write_share_note(*user, original, copy));
                 }
+                attachments.push((copy, attached));
             }
             try_join_all(notes).await?;
             if !attachments.is_empty() {
@@ -324,23 +329,36 @@ impl Mirror {
 
     /// Stores the note by which a member, a user or a team, will find the entry in the target. A deleted member gets no
     /// note.
-    async fn write_share_note(&self, member: UserId, folder: EntryId) -> Result<()> {
+    async fn write_share_note(&self, member: UserId, original: EntryId, folder: EntryId) -> Result<()> {
         let metadata = &self.to.drive.metadata;
+        let from = self.from.user();
         let by = self.to.user();
         let user = metadata.read_system(move |view| account::query::user(view, member)).await?;
         let noted = if user.is_some() {
-            metadata.commit(
-                &self.to.actor.principal.credential_check,
-                member.owner_key(),
-                OwnerChange::NoteShared { by, folder },
-            )
+            let key = OwnerSpace(member.owner_key()).shared(from, original);
+            let old = metadata.read_owner(member.owner_key(), move |view| record::<SharedRecord>(view, &key)).await?;
+            let note = OwnerChange::NoteShared { by, folder, first: self.first_share(original, old) };
+            metadata.commit(&self.to.actor.principal.credential_check, member.owner_key(), note)
         } else {
-            metadata.commit_system(SystemChange::ChangeTeam(TeamChange::NoteShare { team: member, by, folder }))
+            let key = SystemSpace.team_share(member, from, original);
+            let old = metadata.read_system(move |view| record::<SharedRecord>(view, &key)).await?;
+            let note = TeamChange::NoteShare { team: member, by, folder, first: self.first_share(original, old) };
+            metadata.commit_system(SystemChange::ChangeTeam(note))
         };
         match noted.await {
             Ok(_) | Err(Error::Refused(Refusal::NoSuchTeam)) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns where a member first had the share of `original`, given the member's note of it.
+    fn first_share(&self, original: EntryId, note: Option<SharedRecord>) -> Option<FirstShare> {
+        if self.to.drive.metadata.level() < OwnerChange::FIRST_SHARE_LEVEL {
+            return None;
+        }
+        let giver = &self.from.actor.principal;
+        let source = FirstShare { owner: giver.user, owner_name: giver.name.clone(), folder: original };
+        Some(note.and_then(|note| note.first).unwrap_or(source))
     }
 
     /// Returns the links of the sealed source as the target will have them.
@@ -374,7 +392,7 @@ impl Mirror {
 }
 
 /// Returns the names that lead from a folder to an entry in it. The folder may be in the trash.
-pub(super) fn names_below(
+fn names_below(
     view: &dyn MetadataView,
     tree: TreeSpace,
     folder: EntryId,

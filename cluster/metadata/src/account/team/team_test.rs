@@ -110,7 +110,7 @@ fn nothing_is_left_of_a_deleted_team_or_member() {
     let taken = commit(&mut group, TeamChange::CreateTeam { name: named("Choir") });
     assert_eq!(taken, Outcome::Refused(Refusal::TeamExists));
     commit(&mut group, TeamChange::AddToTeam { team: old, user: ANN });
-    commit(&mut group, TeamChange::NoteShare { team: old, by: UserId::ROOT, folder: EntryId(9) });
+    commit(&mut group, TeamChange::NoteShare { team: old, by: UserId::ROOT, folder: EntryId(9), first: None });
     assert_eq!(shares(&group.records, old).unwrap().len(), 1);
     assert_eq!(commit(&mut group, TeamChange::DeleteTeam { team: old }), Outcome::Done);
     assert!(shares(&group.records, old).unwrap().is_empty() && teams_of(&group.records, ANN).unwrap().is_empty());

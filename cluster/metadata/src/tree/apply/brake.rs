@@ -42,6 +42,11 @@ pub(crate) fn delete(
     trash_or_delete(tree, found)
 }
 
+/// Refuses a device that is blocked, and counts nothing.
+pub(super) fn check_not_held(tree: &TreeDraft<'_, '_>) -> Decision<()> {
+    if current_window(tree)?.held_ms.is_some() { Err(Refusal::DeviceHeld.into()) } else { Ok(()) }
+}
+
 pub(crate) fn release(tree: &mut TreeDraft<'_, '_>, device: &str, allowed_until_ms: u64) -> Decision<Outcome> {
     let mut brake = query::brake(tree.bucket.draft.view(), tree.space)?;
     let known = brake.devices.iter_mut().find(|known| known.device == device).ok_or(Refusal::NoSuchDevice)?;

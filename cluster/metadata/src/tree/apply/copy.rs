@@ -127,7 +127,7 @@ pub(crate) fn copy_revision(tree: &mut TreeDraft<'_, '_>, revision: RevisionReco
     Ok(RevisionRecord {
         modified_ms: tree.time_ms(),
         author: tree.author.clone(),
-        reason: RevisionReason::Copy,
+        origin: RevisionReason::Copy.into(),
         keep: false,
         label: String::new(),
         ..revision

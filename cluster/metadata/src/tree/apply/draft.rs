@@ -18,7 +18,7 @@ use crate::tree::command::At;
 use crate::tree::query::{self, DEPTH_MAX};
 use crate::tree::{
     Author, ChangeRecord, EntryKind, EntryName, EntryRecord, FolderRecord, MomentRecord, NameRecord, PathSize,
-    PlaceRecord, Totals, TreeRecord,
+    PlaceRecord, Totals, TreeRecord, shares_folder,
 };
 
 pub(crate) use crate::tree::query::{LocatedEntry, Route, RouteFolder};
@@ -34,6 +34,8 @@ pub(crate) struct TreeDraft<'d, 'a> {
     pub(super) places_read: Cell<usize>,
     /// Whether a move, copy or upload may continue the file that has just left its name (`save`).
     pub(super) detects_saves: bool,
+    /// Whether no entry may take a name of the folder of shares (`shares_folder`).
+    pub(super) reserves_names: bool,
     /// Bytes that this command adds even if they exceed the quota.
     pub(super) bytes_beyond_quota: u64,
     before: TreeRecord,
@@ -83,6 +85,7 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         let record = bucket.tree()?;
         Ok(Self {
             detects_saves: bucket.draft.level >= Level(3),
+            reserves_names: bucket.draft.level >= Level(4),
             bucket,
             space,
             before: record.clone(),
@@ -123,6 +126,11 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         query::child(self.bucket.draft.view(), self.space, route, &name.key)
     }
 
+    /// Returns whether no entry may be added to a folder under this name.
+    pub(crate) fn is_reserved(&self, route: &Route, name: &EntryName) -> bool {
+        self.reserves_names && route.folder() == EntryId::ROOT && shares_folder::is_reserved(&name.key)
+    }
+
     /// Returns the route to the folder at `path`, and creates missing folders.
     pub(crate) fn ensure_folders(&mut self, path: &[EntryName]) -> Decision<Route> {
         let mut route = Route::root();
@@ -161,6 +169,9 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         mut record: EntryRecord,
         former: Option<PathSize>,
     ) -> Decision<LocatedEntry> {
+        if self.is_reserved(route, name) {
+            return Err(Refusal::NameReserved.into());
+        }
         if self.bucket.draft.level >= Level(3) {
             self.check_paths(&record, former.unwrap_or_default(), PathSize::at(route, name))?;
         } else if route.depth() > DEPTH_MAX {

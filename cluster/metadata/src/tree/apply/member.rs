@@ -15,7 +15,7 @@ use crate::tree::command::{At, FinishSession, PutFile, SaveFile, TreeChange};
 use crate::tree::comments;
 use crate::tree::moves::MoveAcrossStep;
 use crate::tree::query::{self, SharedFolder, shared_folder};
-use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TreePath};
+use crate::tree::{EntryName, FirstShare, MemberRecord, MemberRole, SharedRecord, TreePath};
 use crate::view::MetadataView;
 
 /// The most members of one folder. Members are listed all at once.
@@ -237,12 +237,20 @@ impl TreeDraft<'_, '_> {
 /// The most entries that one user may share with another, so that nobody can flood somebody else's list.
 const SHARES_PER_USER_MAX: usize = 1_000;
 
-pub(crate) fn note_shared(draft: &mut Draft<'_>, owner: OwnerKey, by: UserId, folder: EntryId) -> Decision<Outcome> {
+pub(crate) fn note_shared(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    by: UserId,
+    folder: EntryId,
+    first: Option<&FirstShare>,
+) -> Decision<Outcome> {
     let key = OwnerSpace(owner).shared(by, folder);
-    if !draft.exists(&key)? && shared_folder::shared_by(draft.view(), owner, by)?.len() >= SHARES_PER_USER_MAX {
+    let existing: Option<SharedRecord> = draft.get(&key)?;
+    if existing.is_none() && shared_folder::shared_by(draft.view(), owner, by)?.len() >= SHARES_PER_USER_MAX {
         return Err(Refusal::TooManyEntries { limit: SHARES_PER_USER_MAX as u64 }.into());
     }
-    draft.put(key, &SharedRecord { noted_ms: draft.time_ms });
+    let note = SharedRecord::renewed(existing, draft.time_ms, first);
+    draft.put(key, &note);
     Ok(Outcome::Done)
 }
 
@@ -255,7 +263,7 @@ pub(crate) fn forget_shared(
 ) -> Decision<Outcome> {
     let key = OwnerSpace(owner).shared(by, folder);
     let existing: Option<SharedRecord> = draft.get(&key)?;
-    if existing == Some(SharedRecord { noted_ms }) {
+    if existing.is_some_and(|existing| existing.noted_ms == noted_ms) {
         draft.delete(key);
     }
     Ok(Outcome::Done)

@@ -8,6 +8,7 @@ use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::copy::link_copy;
 use crate::tree::apply::draft::{TreeDraft, changed};
+use crate::tree::apply::leftovers::trash_or_delete;
 use crate::tree::apply::trash::{free_place, movable};
 use crate::tree::apply::{brake, departure, transfer};
 use crate::tree::command::{At, AutoRename, TreeChange};
@@ -34,17 +35,18 @@ pub(super) fn step(tree: &mut TreeDraft<'_, '_>, id: u64, step: &MoveAcrossStep)
             outgoing.ok_or(Refusal::StaleTransfer)?.renewed_ms = renewed_ms;
         }
         MoveAcrossStep::CancelMove => tree.record.moves.retain(|outgoing| outgoing.id != id),
-        MoveAcrossStep::TrashSource { entry, seq, brake: limits } => {
+        MoveAcrossStep::TrashSource { entry, seq } => {
             if !tree.record.moves.iter().any(|outgoing| outgoing.id == id && outgoing.entry == *entry) {
                 return Err(Refusal::StaleTransfer.into());
             }
-            let at = At::Entry(*entry);
-            let head = movable(tree, &at)?.record.last_change();
+            let source = movable(tree, &At::Entry(*entry))?;
+            let head = source.record.last_change();
             if head != *seq {
                 return Err(Refusal::StaleRevision { head }.into());
             }
+            brake::check_not_held(tree)?;
             tree.record.moves.retain(|outgoing| outgoing.id != id);
-            return brake::delete(tree, &at, None, *limits);
+            return trash_or_delete(tree, source);
         }
         MoveAcrossStep::PlaceCopy { copy, is_file, totals, to, rename } => {
             let copy = transfer::claim(tree, TransferRun { transfer: id, number: 0 }, *copy)?;

@@ -28,7 +28,7 @@ pub(crate) fn restore(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) ->
     let revision = RevisionRecord {
         modified_ms: tree.time_ms(),
         author: tree.author.clone(),
-        reason: RevisionReason::Restore,
+        origin: RevisionReason::Restore.into(),
         keep: false,
         label: String::new(),
         ..old
@@ -81,7 +81,11 @@ pub(crate) fn set_modified(
     let totals = found.record.totals();
     match &mut found.record.kind {
         EntryKind::File(file) if file.head.rev == rev => {
-            file.head = RevisionRecord { rev: if ends_upload { rev } else { tree.record.seq + 1 }, ..revision };
+            if !ends_upload {
+                revision.rev = tree.record.seq + 1;
+                revision.origin = revision.origin.reason().into();
+            }
+            file.head = revision;
             tree.update(&mut found, totals)?;
         }
         _ => tree.bucket.draft.put(tree.space.revision(entry, rev), &revision),

@@ -27,6 +27,8 @@ pub(crate) fn rewind(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind) -> Decision<
     if !top.record.is_folder() {
         return Err(Refusal::NotAFolder.into());
     }
+    // An entry that an earlier release stored under a reserved name gets that name back.
+    tree.reserves_names = false;
     let since = query::since(tree.bucket.draft.view(), tree.space, &tree.record, rewind.to_ms)??;
     let cursor = rewind.cursor.unwrap_or_else(|| RewindCursor::begin(RewindStage::Trash, tree.record.seq));
     let limit = rewind.limit.clamp(1, ENTRIES_MAX) as usize;

@@ -103,7 +103,7 @@ impl TreeDraft<'_, '_> {
             modified_ms: self.time_ms(),
             client_modified_ms: file.client_modified_ms,
             author: self.author.clone(),
-            reason: RevisionReason::Upload,
+            origin: RevisionReason::Upload.into(),
             keep: false,
             label: String::new(),
         }

@@ -75,11 +75,7 @@ fn former_place(
     rename: Option<&AutoRename>,
 ) -> Decision<(Route, EntryName)> {
     let route = query::route_of(tree.bucket.draft.view(), tree.space, item.parent)?.ok_or(Refusal::ParentGone)?;
-    let Some(existing) = tree.child(&route, &item.name)? else {
-        return Ok((route, item.name.clone()));
-    };
-    let taken = Refusal::EntryExists { entry: existing.record.id, is_folder: existing.record.is_folder() };
-    let name = free_name(tree, &route, rename)?.ok_or(taken)?;
+    let name = wanted_or_free_name(tree, &route, &item.name, rename)?;
     Ok((route, name))
 }
 
@@ -193,12 +189,23 @@ pub(crate) fn free_place(
         return Err(root_exists());
     };
     let route = tree.ensure_folders(parents)?;
-    let Some(existing) = tree.child(&route, name)? else {
-        return Ok((route, name.clone()));
-    };
-    let taken = Refusal::EntryExists { entry: existing.record.id, is_folder: existing.record.is_folder() };
-    let name = free_name(tree, &route, rename)?.ok_or(taken)?;
+    let name = wanted_or_free_name(tree, &route, name, rename)?;
     Ok((route, name))
+}
+
+/// Returns the wanted name, or an alternative if it is taken or reserved.
+fn wanted_or_free_name(
+    tree: &TreeDraft<'_, '_>,
+    route: &Route,
+    wanted: &EntryName,
+    rename: Option<&AutoRename>,
+) -> Decision<EntryName> {
+    let refusal = match tree.child(route, wanted)? {
+        Some(taken) => Refusal::EntryExists { entry: taken.record.id, is_folder: taken.record.is_folder() },
+        None if tree.is_reserved(route, wanted) => Refusal::NameReserved,
+        None => return Ok(wanted.clone()),
+    };
+    Ok(free_name(tree, route, rename)?.ok_or(refusal)?)
 }
 
 /// Returns the first free alternative name, or `None` if renaming is not allowed or all names that were tried are
@@ -213,7 +220,7 @@ pub(crate) fn free_name(
     };
     for attempt in 1..=RENAMES_MAX {
         let name = rename.name(attempt);
-        if !tree.bucket.draft.exists(&tree.space.name(route.folder(), &name.key))? {
+        if !tree.is_reserved(route, &name) && !tree.bucket.draft.exists(&tree.space.name(route.folder(), &name.key))? {
             return Ok(Some(name));
         }
     }

@@ -154,7 +154,7 @@ fn entry_activity(scope: &FeedScope<'_>, entry: EntryId, files_only: bool) -> Re
 
 fn contents_activity(record: &EntryRecord) -> (Action, u64, Option<Author>) {
     let Some(file) = record.file() else { return (Action::Added, record.created_ms, None) };
-    let action = match file.head.reason {
+    let action = match file.head.origin.reason() {
         RevisionReason::Restore => Action::Restored,
         _ if file.revisions == 0 && file.head.modified_ms <= record.created_ms => Action::Added,
         _ => Action::Changed,

@@ -14,7 +14,7 @@ use crate::tree::command::At;
 use crate::tree::query::ROUTE_MAX;
 use crate::tree::query::find::{LocatedEntry, find, path_to, route_of};
 use crate::tree::query::list::member;
-use crate::tree::{EntryName, MemberRecord, MemberRole, PlaceRecord, SharedRecord, TrashRecord, TreePath};
+use crate::tree::{EntryName, FirstShare, MemberRecord, MemberRole, PlaceRecord, SharedRecord, TrashRecord, TreePath};
 use crate::view::{KeyRange, MetadataView, record};
 
 #[derive(Clone, Debug)]
@@ -120,11 +120,12 @@ impl SharedFolder {
 
 // Folders of others that a user may have access to.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shared {
     pub by: UserId,
     pub folder: EntryId,
     pub noted_ms: u64,
+    pub first: Option<FirstShare>,
 }
 
 /// Returns all folders of others that have a share note for this owner.
@@ -143,7 +144,10 @@ fn noted(view: &dyn MetadataView, range: &KeyRange) -> Result<Vec<Shared>> {
         ControlFlow::Continue(())
     })?;
     let row = |(key, record): (Vec<u8>, onggi_types::error::Result<SharedRecord>)| match key::parse(&key)? {
-        Key::Owner(_, OwnerTableKey::Shared { by, folder }) => Ok(Shared { by, folder, noted_ms: record?.noted_ms }),
+        Key::Owner(_, OwnerTableKey::Shared { by, folder }) => {
+            let SharedRecord { noted_ms, first } = record?;
+            Ok(Shared { by, folder, noted_ms, first })
+        }
         other => Err(key::out_of_place(&other)),
     };
     rows.into_iter().map(row).collect()

@@ -327,13 +327,14 @@ fn members_go_with_a_shared_file() {
 fn a_stale_command_does_not_remove_a_share_that_was_recorded_again() {
     let mut bed = Bed::new();
     let rows = |bed: &Bed| crate::tree::query::shared_folder::shared(&bed.group.records, owner()).unwrap();
-    let note = || OwnerChange::NoteShared { by: MEMBER, folder: EntryId(9) };
+    let note = || OwnerChange::NoteShared { by: MEMBER, folder: EntryId(9), first: None };
     let forget = |noted_ms| OwnerChange::ForgetShared { by: MEMBER, folder: EntryId(9), noted_ms };
     bed.group.commit(note());
     let first = rows(&bed)[0].noted_ms;
     bed.group.commit(note());
     bed.group.commit(forget(first));
-    let [again] = rows(&bed)[..] else { panic!("{:?}", rows(&bed)) };
+    let notes = rows(&bed);
+    let [again] = &notes[..] else { panic!("{notes:?}") };
     assert!(again.noted_ms > first);
     bed.group.commit(forget(again.noted_ms));
     assert_eq!(rows(&bed), []);
@@ -361,7 +362,7 @@ fn the_feed_hides_entries_that_were_deleted_before_their_folder_was_moved_in() {
 #[test]
 fn nobody_can_flood_the_list_of_shares_of_another_user() {
     let mut bed = Bed::new();
-    let mut note = |by, folder| bed.group.commit(OwnerChange::NoteShared { by, folder: EntryId(folder) });
+    let mut note = |by, folder| bed.group.commit(OwnerChange::NoteShared { by, folder: EntryId(folder), first: None });
     for folder in 0..1_000 {
         assert_eq!(note(MEMBER, folder), Outcome::Done);
     }

@@ -179,11 +179,8 @@ fn the_source_of_a_move_stays_if_anything_in_it_has_changed() {
     let file = bed.entry("top/given/a");
     let rev = query::revisions(&bed.group.records, space(), file, None, 1).unwrap()[0].rev;
     let entry = bed.entry("top/given");
-    let trash_source = |bed: &Bed| MoveAcrossStep::TrashSource {
-        entry,
-        seq: bed.find("top/given").unwrap().record.last_change(),
-        brake: Brake { entries: 1_000, percent: 50 },
-    };
+    let trash_source =
+        |bed: &Bed| MoveAcrossStep::TrashSource { entry, seq: bed.find("top/given").unwrap().record.last_change() };
     let too_early = trash_source(&bed);
     assert_eq!(refusal(&move_step(&mut bed, too_early)), Some(&Refusal::StaleTransfer));
     assert_eq!(move_step(&mut bed, MoveAcrossStep::BeginMove { entry }), Outcome::Done);
@@ -203,6 +200,28 @@ fn the_source_of_a_move_stays_if_anything_in_it_has_changed() {
     assert_eq!(bed.live().into_keys().collect::<Vec<_>>(), ["top", "top/beside"]);
     assert_eq!(refusal(&move_step(&mut bed, MoveAcrossStep::RenewMove)), Some(&Refusal::StaleTransfer));
     bed.check();
+}
+
+#[test]
+fn the_brake_counts_no_move_but_a_blocked_device_cannot_move() {
+    let mut bed = bed();
+    bed.group.level = Level(4);
+    for at in ["a", "b", "c", "d", "e"] {
+        bed.put(at, WriteMode::Add, false, 1);
+    }
+    let move_out = |bed: &mut Bed, at: &str| {
+        let record = bed.find(at).unwrap().record;
+        move_step(bed, MoveAcrossStep::BeginMove { entry: record.id });
+        move_step(bed, MoveAcrossStep::TrashSource { entry: record.id, seq: record.last_change() })
+    };
+    let brake = Brake { entries: 0, percent: 0 };
+    let delete = |at: &str| TreeChange::Delete { at: At::Path(path(at)), expected_rev: None, brake };
+    for at in ["a", "b"] {
+        assert_eq!(refusal(&move_out(&mut bed, at)), None);
+    }
+    assert!(matches!(bed.change(delete("c")), Outcome::EntryChanged(_)));
+    assert_eq!(bed.change(delete("d")), Outcome::DeviceHeld);
+    assert_eq!(refusal(&move_out(&mut bed, "e")), Some(&Refusal::DeviceHeld));
 }
 
 #[test]

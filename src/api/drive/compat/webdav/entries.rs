@@ -1,5 +1,7 @@
 //! GET, MKCOL, DELETE, COPY and MOVE.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::header::LAST_MODIFIED;
@@ -7,7 +9,7 @@ use http::{HeaderName, StatusCode};
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, SaveFile, WriteMode};
-use onggi_cluster::metadata::tree::helper_files::{is_backup_of, is_random};
+use onggi_cluster::metadata::tree::helper_files::{is_backup_of, is_draft_of, is_helper, is_random, is_temporary};
 use onggi_cluster::metadata::tree::{EntryName, MemberRole, TreePath};
 use onggi_formats::http::timestamp::http_date;
 use onggi_services::drive::copy::CrossTreeCopy;
@@ -150,8 +152,9 @@ async fn trash(request: &DavRequest<'_>, entry: &Entry, only_unchanged: bool) ->
     }
 }
 
-/// Handles COPY and MOVE. A file that is replaced by a save, or from another drive, gets a new revision. Anything else
-/// that is replaced goes to the trash first, as RFC 4918 §9.8.4 says, and is restored if the rest fails.
+/// Handles COPY and MOVE. A file gets a new revision if it is replaced by a save, or by a file from another drive that
+/// brings no history. Anything else that is replaced goes to the trash first, as RFC 4918 §9.8.4 says, and is restored
+/// if the rest fails.
 pub async fn copy_or_move(request: &DavRequest<'_>, from: TreePath) -> Result<Response> {
     let (destination, to) = request.destination().await?;
     let is_move = request.head.method == "MOVE";
@@ -253,12 +256,14 @@ async fn replace(
     if destination.is_in_mount(MountKind::Hidden) {
         mode = WriteMode::Replace(WriteCondition::None);
     } else if let Some(replaced) = replaced {
-        let replaced_file = if is_cross_tree && !source.record.is_folder() { replaced.record.file() } else { None };
-        match replaced_file {
+        let is_share = destination.mount.as_ref().is_some_and(|mount| mount.is_top(&to));
+        let mut revised = if is_cross_tree && !source.record.is_folder() { replaced.record.file() } else { None };
+        if revised.is_some() && is_move && !is_share && brings_history(request, &source, replaced).await? {
+            revised = None;
+        }
+        match revised {
             Some(file) => mode = WriteMode::Replace(WriteCondition::MustMatch(vec![file.head.etag])),
-            None if destination.mount.as_ref().is_some_and(|mount| mount.is_top(&to)) => {
-                return Err(forbidden("what others share with you cannot be replaced"));
-            }
+            None if is_share => return Err(forbidden("what others share with you cannot be replaced")),
             None => trashed = trash(destination, replaced, request.is_conditional()).await?,
         }
     }
@@ -267,12 +272,13 @@ async fn replace(
     } else if is_cross_tree {
         // A shared file that is renamed to a backup name is copied.
         let is_backup = !is_move && request.head.method == "MOVE";
-        let is_temporary =
+        let is_part_of_save =
             is_backup || request.is_in_mount(MountKind::Drafts) || destination.is_in_mount(MountKind::Drafts);
         let from = request.actor.clone();
         let path = to;
         let to = destination.actor.clone();
-        Box::pin(request.drive.copy_across(CrossTreeCopy { from, source, to, path, mode, is_move, is_temporary })).await
+        let copy = CrossTreeCopy { from, source, to, path, mode, is_move, is_temporary: is_part_of_save };
+        Box::pin(request.drive.copy_across(copy)).await
     } else {
         copy_or_move_in_tree(request, &source, to, is_move).await
     };
@@ -282,6 +288,24 @@ async fn replace(
         tracing::info!(%error, "what a failed copy or move was to replace stays in the trash");
     }
     result.map_err(map_copy_error)
+}
+
+/// Returns whether a file that is moved from another drive over `replaced` has revisions or comments to bring along.
+/// Those of a program's temporary file do not count.
+async fn brings_history(request: &DavRequest<'_>, source: &Entry, replaced: &Entry) -> Result<bool> {
+    let name = source.path.rsplit('/').next().unwrap_or("");
+    let is_draft = request.is_in_mount(MountKind::Drafts)
+        || is_temporary(name)
+        || is_draft_of(name, replaced.path.rsplit('/').next().unwrap_or(""))
+        || source.path.split('/').any(is_helper);
+    if is_draft || !request.drive.can_move_with_history() {
+        return Ok(false);
+    }
+    if source.record.totals().revision_bytes > 0 {
+        return Ok(true);
+    }
+    let file = BTreeSet::from([source.record.id]);
+    Ok(!request.mounts.api.services().comments().counts(&request.actor, file).await?.is_empty())
 }
 
 fn map_copy_error(error: Error) -> DriveError {

@@ -1,6 +1,7 @@
 //! Mounts show what others share with the user, at `/Shared with me/OWNER/NAME` (docs/internals/file-tree.md). A whole
 //! team space is at `/Shared with me/NAME`. This module defines these names, the virtual folders above the shares, and
 //! the ids and permissions that clients see. The drive service checks for each request what a member may do.
+//! `OWNER` is the user from whom the member first had the share, so that its path stays when the folder is given away.
 //!
 //! Invariants: nothing in the user's own drive is hidden, and the ETag of a virtual folder changes with everything
 //! below it. No entry is created under a name that the folder of shares can have, even while nothing is shared: a sync
@@ -13,7 +14,9 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_draft_of, is_random};
-use onggi_cluster::metadata::tree::{EntryKind, EntryName, EntryRecord, FolderRecord, MemberRole, Totals, TreePath};
+use onggi_cluster::metadata::tree::{
+    EntryKind, EntryName, EntryRecord, FolderRecord, MemberRole, Totals, TreePath, shares_folder,
+};
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
@@ -26,9 +29,6 @@ use crate::compat::webdav::properties::etag;
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
-const TOP: &str = "Shared with me";
-/// The highest number that is appended to the folder's name if the user has an own entry of that name.
-const TOP_NUMBER_MAX: usize = 100;
 /// The label of the folder for single shares out of a space that is also mounted whole. No user name has brackets, so
 /// it cannot collide.
 const BESIDE_SPACE: &str = "shared";
@@ -106,11 +106,9 @@ fn hash(text: &str) -> u64 {
     Sha256::digest(text)[..8].iter().fold(0, |hash, byte| hash << 8 | u64::from(*byte))
 }
 
-/// Returns whether a folded name is one that the folder of shares can have.
-fn is_top_name(key: &str) -> bool {
-    let Some(rest) = key.strip_prefix(&TOP.to_ascii_lowercase()) else { return false };
-    let number = rest.strip_prefix(" (").and_then(|rest| rest.strip_suffix(')')?.parse::<usize>().ok());
-    rest.is_empty() || number.is_some_and(|number| (2..=TOP_NUMBER_MAX).contains(&number))
+/// Returns the higher bits of the `fileid`s in a share.
+fn home_number(root: SharedRoot) -> u64 {
+    VIRTUAL_FOLDER + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (HOME_NUMBERS - VIRTUAL_FOLDER - 1)
 }
 
 impl Mount {
@@ -138,8 +136,7 @@ impl Mount {
     }
 
     pub fn number(&self) -> u64 {
-        let root = self.shared.root;
-        VIRTUAL_FOLDER + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (HOME_NUMBERS - VIRTUAL_FOLDER - 1)
+        home_number(self.shared.root)
     }
 }
 
@@ -184,10 +181,17 @@ impl EntryHome {
     }
 
     /// Returns the entry's `oc:id`. It stays the same when the entry is moved, so that clients move their copy too.
+    /// A share also keeps it when its folder is given away, which renames the folder if the new owner has that name.
     pub fn id(&self, user: UserId, entry: &Entry) -> String {
-        let id = format!("{:08}og{:x}", self.file_id(entry), user.0);
-        let Self::Shared(mount) = self else { return id };
-        format!("{id}s{:x}s{:x}", mount.shared.root.owner.0, mount.shared.root.folder.0)
+        let Self::Shared(mount) = self else { return format!("{:08}og{:x}", self.file_id(entry), user.0) };
+        let (root, id) = if entry.record.id == mount.shared.root.folder {
+            let first = mount.shared.first_root();
+            (first, first.folder)
+        } else {
+            (mount.shared.root, entry.record.id)
+        };
+        let file_id = home_number(root) << ENTRY_BITS | id.0;
+        format!("{file_id:08}og{:x}s{:x}s{:x}", user.0, root.owner.0, root.folder.0)
     }
 
     /// Returns Nextcloud's permission letters: may be shared (R) or is shared with the user (S), read (G), delete (D),
@@ -242,16 +246,16 @@ impl VirtualFolder {
 }
 
 /// Mounts shares in `folder`. If several have the same name, the oldest keeps it, and the others get the id of their
-/// entry appended.
+/// entry appended. A share that was given away comes before its original, which the giver may have restored.
 fn mount_shares(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<Vec<Arc<Mount>>> {
-    shares.sort_by_key(|(shared, _)| (shared.member.since_ms, shared.root.folder));
+    shares.sort_by_key(|(shared, _)| (shared.member.since_ms, shared.first_root().folder, shared.first.is_none()));
     let mut taken = HashSet::new();
     let mut mounts = Vec::new();
     for (shared, kind) in shares {
         let own = EntryName { name: shared.name.clone(), key: name::folded(&shared.name) };
-        let labelled = |more: usize| {
-            name::labelled(&own, shared.top.record.is_folder(), &(shared.root.folder.0 + more as u64).to_string())
-        };
+        let id = shared.first_root().folder.0;
+        let labelled =
+            |more: usize| name::labelled(&own, shared.top.record.is_folder(), &(id + more as u64).to_string());
         let mut names = [own.clone()].into_iter().chain((0..=mounts.len()).map(labelled));
         let name = names.find(|name| taken.insert(name.key.clone())).ok_or(Error::Vanished)?;
         mounts.push(Arc::new(Mount { path: format!("{folder}/{}", name.name), name, shared, kind }));
@@ -270,7 +274,9 @@ fn take_space(top: &EntryName, name: EntryName, shares: &mut Vec<SharedWithMe>) 
 
 impl Mounts<'_> {
     pub async fn resolve(self, path: &[EntryName]) -> Result<ResolvedPath> {
-        let Some(first) = path.first().filter(|first| is_top_name(&first.key)) else { return Ok(ResolvedPath::Own) };
+        let Some(first) = path.first().filter(|first| shares_folder::is_reserved(&first.key)) else {
+            return Ok(ResolvedPath::Own);
+        };
         let Some(top) = self.top_name().await?.filter(|top| top.key == first.key) else {
             return Ok(if self.has_own_entry(first).await? { ResolvedPath::Own } else { ResolvedPath::Missing });
         };
@@ -283,7 +289,7 @@ impl Mounts<'_> {
         let Some((owner, name)) = owners.into_iter().find(|(_, name)| is_named(name)) else {
             return Ok(ResolvedPath::Missing);
         };
-        let mut shares = self.api.shares().shared_with(self.user, Some(owner)).await?;
+        let mut shares = self.api.shares().first_shared_by(self.user, owner).await?;
         let (space, name) = take_space(&top, name, &mut shares);
         if let Some(space) = space.filter(|space| space.name.key == second.key) {
             return Ok(ResolvedPath::Shared(space, path[2..].to_vec()));
@@ -321,7 +327,7 @@ impl Mounts<'_> {
     /// Returns the mount for temporary files in `folder`, which contains the shared file. The folder that stores them
     /// may not exist yet.
     fn drafts(self, folder: &str, file: &SharedWithMe) -> Result<Arc<Mount>> {
-        let name = name::entry_name(&format!("{SAVING_FOLDER}{}", file.root.owner.0))?;
+        let name = name::entry_name(&format!("{SAVING_FOLDER}{}", file.first_root().owner.0))?;
         let shared = SharedWithMe {
             root: SharedRoot { owner: file.root.owner, folder: EntryId::NONE },
             name: name.name.clone(),
@@ -329,6 +335,7 @@ impl Mounts<'_> {
             member: file.member,
             actor: self.user.clone(),
             top: VirtualFolder::new(format!("/{}", name.name), 0, Vec::new()).entry,
+            first: None,
         };
         Ok(Arc::new(Mount { shared, path: folder.to_owned(), name, kind: MountKind::Drafts }))
     }
@@ -393,7 +400,7 @@ impl Mounts<'_> {
     async fn by_owner(self) -> Result<Vec<Owner>> {
         let mut shares = BTreeMap::<UserId, Vec<SharedWithMe>>::new();
         for shared in self.api.shares().shared_with(self.user, None).await? {
-            shares.entry(shared.root.owner).or_default().push(shared);
+            shares.entry(shared.first_root().owner).or_default().push(shared);
         }
         let top = if shares.is_empty() { None } else { self.top_name().await? };
         let Some(top) = top else { return Ok(Vec::new()) };
@@ -409,20 +416,20 @@ impl Mounts<'_> {
     }
 
     /// Returns the users who share something, with their folder names. A user whose name is not valid for a folder, or
-    /// differs from an older user's only in case, is named by id.
+    /// equals an older user's in any letter case, is named by id.
     async fn owners(self) -> Result<Vec<(UserId, EntryName)>> {
         let mut taken = HashSet::new();
         let mut owners = Vec::new();
-        for owner in self.api.shares().sharers(self.user).await? {
-            let own = name::entry_name(&owner.name).ok().filter(|name| taken.insert(name.key.clone()));
-            owners.push((owner.user, own.map_or_else(|| name::entry_name(&format!("user {}", owner.user.0)), Ok)?));
+        for (owner, user_name) in self.api.shares().first_owners(self.user).await? {
+            let own = name::entry_name(&user_name).ok().filter(|name| taken.insert(name.key.clone()));
+            owners.push((owner, own.map_or_else(|| name::entry_name(&format!("user {}", owner.0)), Ok)?));
         }
         Ok(owners)
     }
 
     async fn top_name(self) -> Result<Option<EntryName>> {
-        for number in 1..=TOP_NUMBER_MAX {
-            let name = name::entry_name(&if number == 1 { TOP.to_owned() } else { format!("{TOP} ({number})") })?;
+        for text in shares_folder::names() {
+            let name = name::entry_name(&text)?;
             if !self.has_own_entry(&name).await? {
                 return Ok(Some(name));
             }

@@ -107,10 +107,13 @@ pub fn state(entry: &Entry) -> u64 {
 }
 
 /// Returns an entry's ETag. It includes a time, to distinguish it from ETags of other drives, and of a drive that was
-/// restored from a backup. It is short, because some clients have little space for the `If` header.
+/// restored from a backup. It is short, because some clients have little space for the `If` header. A file keeps its
+/// ETag in another drive, so that sync clients neither download it again nor see a conflict.
 pub fn etag(entry: &Entry) -> String {
-    let time_ms = head(entry).map_or(entry.record.created_ms, |head| head.modified_ms);
-    format!("\"{time_ms:x}-{:x}-{:x}\"", entry.record.id.0, state(entry))
+    let record = &entry.record;
+    let time_ms = head(entry).map_or(record.created_ms, |head| head.modified_ms);
+    let (id, number) = head(entry).map_or((record.id, state(entry)), |head| head.first_numbers(record.id));
+    format!("\"{time_ms:x}-{:x}-{number:x}\"", id.0)
 }
 
 /// Returns whether a list of ETags contains the entry's ETag.
