@@ -34,8 +34,8 @@ pub struct Locks {
     record: DavRecord,
     /// The path of the actor's top folder: first from the root of the tree, then as the actor sees it.
     top: (String, String),
-    /// The limit on the tree's locks for this actor. It is halved for members, which leaves the other half to the
-    /// owner.
+    /// The limit on the tree's locks for this actor. It is halved for the members of a folder, which leaves the other
+    /// half to the owner, or to the members of the space.
     total_max: usize,
 }
 
@@ -117,7 +117,7 @@ impl DriveService {
     }
 
     pub async fn locks(&self, actor: &Actor) -> Result<Locks> {
-        let top = actor.member.as_ref().map(|member| member.folder);
+        let top = actor.member.as_ref().map(|member| member.folder).filter(|folder| *folder != EntryId::ROOT);
         self.read_within(actor, move |view, scope| {
             let record = dav::dav(view, scope.tree, EntryId::ROOT)?;
             let Some(top) = top else { return Ok(Locks::new(record, Default::default(), DAV_LOCKS)) };

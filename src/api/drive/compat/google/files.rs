@@ -192,7 +192,9 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(own): OwnDrive, uri: Uri
             return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message).into());
         }
         _ => {
-            return Err(DriveError::invalid("`corpora` must be `user`, `allDrives`, or `drive` with a `driveId`").into());
+            return Err(
+                DriveError::invalid("`corpora` must be `user`, `allDrives`, or `drive` with a `driveId`").into()
+            );
         }
     };
     let actor = match parameters.drive_id.as_deref() {

@@ -13,8 +13,8 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderName, StatusCode, Uri};
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::limits::DAV_LOCKS;
-use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::dav::DavLock;
+use onggi_cluster::metadata::tree::{MemberRole, TreePath};
 use onggi_observability::recent::unix_ms;
 use onggi_services::drive::dav::{Locks, lock_path, lock_path_below};
 use onggi_services::drive::name;
@@ -345,18 +345,31 @@ pub async fn unlock(request: &DavRequest<'_>, path: TreePath) -> Result<Response
     let token = request.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
     let token = token.trim_matches(['<', '>']);
     let path = lock_path(&path);
+    let may_end_any = may_end_any_lock(request).await?;
     let end = |locks: &mut Locks| {
         let index = locks.visible.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
         let lock =
             locks.visible.remove(index.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);
-        // The owner of a drive can end the lock of a member who is away.
-        if !is_held_by(&lock, request.user()) && request.actor.principal.user != request.user() {
+        if !is_held_by(&lock, request.user()) && !may_end_any {
             return Err(DriveError::new(StatusCode::FORBIDDEN, "denied", "the lock belongs to another user"));
         }
         Ok(())
     };
     request.change_locks(end).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Returns whether the user can end the lock of a member who is away, as the owner of a drive and the managers of a
+/// space can.
+async fn may_end_any_lock(request: &DavRequest<'_>) -> Result<bool> {
+    match &request.actor.member {
+        None => Ok(true),
+        Some(member) if member.is_manager => {
+            request.drive.as_owner(request.actor.clone(), MemberRole::Manager).await?;
+            Ok(true)
+        }
+        Some(_) => Ok(false),
+    }
 }
 
 #[cfg(test)]
