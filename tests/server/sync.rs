@@ -256,6 +256,12 @@ async fn changes_arrive_while_both_watch() {
 
 also_in_a_space!(
     both_sides_follow_each_other,
+    concurrent_edits_of_one_file_lose_nothing,
+    files_that_cannot_be_seen_are_not_deleted,
     a_file_that_is_saved_under_other_names_stays_the_same_file,
-    a_changed_byte_of_a_large_file_sends_little
+    symlinks_are_not_followed,
+    dates_are_synced_and_temporary_files_are_not,
+    a_sync_waits_for_a_drive_that_does_not_answer_yet,
+    a_changed_byte_of_a_large_file_sends_little,
+    changes_arrive_while_both_watch,
 );

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::client::{Client, session_path};
 use crate::answer::Answer;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 use crate::place::three_nodes;
 use crate::s3_client::pattern;
@@ -72,3 +73,5 @@ async fn read(node: &Node, token: &str, path: &str) -> Bytes {
     assert_eq!(answer.status, 200, "{path}: {:?}", answer.body);
     answer.body
 }
+
+also_in_a_space!(uploads_resume_on_another_node,);

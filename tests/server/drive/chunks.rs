@@ -95,4 +95,8 @@ async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
     assert_assembles_to(&ana, b"xyz").await;
 }
 
-also_in_a_space!(chunks_count_as_last_sent_in_the_order_of_their_names, a_client_that_resumes_gets_rid_of_stale_chunks);
+also_in_a_space!(
+    chunks_count_as_last_sent_in_the_order_of_their_names,
+    chunks_that_come_at_once_need_the_quota_once,
+    a_client_that_resumes_gets_rid_of_stale_chunks,
+);

@@ -47,8 +47,12 @@ impl<'n> Client<'n> {
 
     pub async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: Bytes) -> Answer {
         let path = place::address(&self.token, path);
+        let path_root = place::dropbox_header(&self.token, &path);
         let url = if path.starts_with('/') { format!("{}{path}", self.node.web) } else { path };
         let mut request = Request::builder().method(method).uri(url);
+        if let Some((name, value)) = path_root {
+            request = request.header(name, value);
+        }
         if !self.token.is_empty() {
             request = request.header("authorization", format!("Bearer {}", self.token));
         }

@@ -116,4 +116,4 @@ async fn a_copy_is_atomic() {
     assert_eq!(paths_below(&ana, &killed).await.len(), ENTRIES);
 }
 
-also_in_a_space!(a_copy_is_atomic);
+also_in_a_space!(a_folder_of_any_size_is_copied, a_copy_is_atomic,);

@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 
 use super::client::Client;
 use super::links::share;
+use crate::drive::place::{self, also_in_a_space};
 use crate::http2::{DATA, END_HEADERS, HEADERS, RST_STREAM, SETTINGS, field, frame};
 use crate::node::Node;
 
@@ -98,7 +99,8 @@ impl Upload {
             return self.reset(ana, &part).await;
         }
         let mut socket = ana.socket(b"http/1.1").await;
-        let mut head = format!("{} {} HTTP/1.1\r\nhost: localhost\r\n", self.method, self.path);
+        let mut head =
+            format!("{} {} HTTP/1.1\r\nhost: localhost\r\n", self.method, place::address(&ana.token, &self.path));
         for (name, value) in self.all_headers(ana) {
             head += &format!("{name}: {value}\r\n");
         }
@@ -120,8 +122,8 @@ impl Upload {
 
     async fn reset(&self, ana: &Client<'_>, part: &[u8]) {
         let mut socket = ana.socket(b"h2").await;
-        let pseudo =
-            [(":method", self.method), (":scheme", "https"), (":path", &self.path), (":authority", "localhost")];
+        let path = place::address(&ana.token, &self.path);
+        let pseudo = [(":method", self.method), (":scheme", "https"), (":path", &path), (":authority", "localhost")];
         let mut list: Vec<u8> = pseudo.iter().flat_map(|(name, value)| field(name, value)).collect();
         list.extend(self.all_headers(ana).iter().flat_map(|(name, value)| field(name, value)));
         let begin = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
@@ -148,7 +150,7 @@ impl Upload {
 
     fn all_headers(&self, ana: &Client<'_>) -> Vec<(&'static str, String)> {
         let token = ("authorization", format!("Bearer {}", ana.token));
-        self.headers.iter().cloned().chain([token]).collect()
+        self.headers.iter().cloned().chain([token]).chain(place::dropbox_header(&ana.token, &self.path)).collect()
     }
 }
 
@@ -215,3 +217,9 @@ async fn a_part_that_breaks_off_never_becomes_a_file() {
     assert!(ana.call(&complete, json!({})).await.status.is_client_error());
     assert_eq!(ana.get("/a.txt").await.body, GOOD);
 }
+
+also_in_a_space!(
+    a_truncated_upload_replaces_nothing,
+    a_form_without_its_last_boundary_is_no_file,
+    a_part_that_breaks_off_never_becomes_a_file,
+);

@@ -129,6 +129,8 @@ async fn a_disabled_user_gets_no_more_changes() {
 
 also_in_a_space!(
     a_listing_and_its_changes_are_the_state,
+    a_first_page_is_whole_while_the_folder_changes,
     a_long_poll_is_woken_by_a_change,
-    a_disabled_user_gets_no_more_changes
+    a_cursor_is_for_one_user,
+    a_disabled_user_gets_no_more_changes,
 );

@@ -206,7 +206,8 @@ also_in_a_space!(
     a_file_and_its_revisions,
     a_deleted_file_has_its_revisions_still,
     range_and_conditional_downloads,
+    no_api_lets_a_file_run_scripts_in_the_origin_of_the_console,
     a_browser_revalidates_and_another_file_never_matches_its_etag,
     a_multipart_body_carries_metadata_and_contents,
-    names_and_claims_that_are_refused
+    names_and_claims_that_are_refused,
 );

@@ -148,4 +148,8 @@ async fn a_search_takes_kinds_and_dates() {
     }
 }
 
-also_in_a_space!(activity_lists_the_changes_in_a_folder_and_nothing_else, a_search_takes_kinds_and_dates);
+also_in_a_space!(
+    activity_lists_the_changes_in_a_folder_and_nothing_else,
+    a_star_stays_with_its_entry,
+    a_search_takes_kinds_and_dates,
+);

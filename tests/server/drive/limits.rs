@@ -5,6 +5,7 @@ use http::Method;
 use serde_json::json;
 
 use super::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 use crate::s3_client::pattern;
 use crate::until::until;
@@ -72,3 +73,5 @@ async fn text_limits_hold_in_every_api() {
         assert_eq!(ana.call("/2/files/search_v2", json!({ "query": query })).await.status, 400);
     }
 }
+
+also_in_a_space!(archives_that_nobody_reads_are_limited_in_number, text_limits_hold_in_every_api,);

@@ -140,7 +140,7 @@ async fn each_link_role_grants_exactly_its_rights() {
         assert_eq!(dropper.put("/a.txt", body).await.ok(), json!({}));
     }
     assert_eq!(dropper.list("").await.ok()["entries"], json!([]));
-    assert_eq!(dropper.list("").await.ok()["owner"], "ana");
+    assert_eq!(dropper.list("").await.ok()["owner"], place::owner_of("ana"));
     assert_eq!(file.list("").await.ok().get("owner"), None, "only who gives files learns to whom");
     assert_eq!(dropper.get("/a.txt", &[]).await.error(), denied);
     let paths = ana.paths("/f").await;
@@ -220,7 +220,7 @@ async fn a_link_ends_with_its_expiry_its_download_limit_or_its_owner() {
     let past = ana.call("/links/create", json!({ "path": "/a.txt", "expires": (seconds - 3600).to_string() })).await;
     assert_eq!(past.error(), (400, "invalid".into()));
 
-    node.admin_ok(&["user", "disable", "ana"]);
+    place::close_drive(&node, "ana");
     until("her links are gone", async || visitor.get("", &[]).await.status == 404).await;
     let forged = Visitor { base: format!("{}A", &visitor.base[..visitor.base.len() - 1]), ..visitor };
     assert_eq!(forged.list("").await.error(), (404, "not_found".into()));
@@ -303,6 +303,9 @@ async fn a_visitors_pieces_keep_to_the_role_and_the_quota() {
 
 also_in_a_space!(
     a_link_shows_what_was_shared_and_nothing_else,
+    each_link_role_grants_exactly_its_rights,
+    a_password_is_asked_for_and_cannot_be_guessed,
+    a_link_ends_with_its_expiry_its_download_limit_or_its_owner,
     a_visitor_sends_a_large_file_in_pieces,
-    a_visitors_pieces_keep_to_the_role_and_the_quota
+    a_visitors_pieces_keep_to_the_role_and_the_quota,
 );

@@ -6,6 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::client::Client;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 /// The number of folders, each of which has 51 entries.
@@ -57,24 +58,26 @@ async fn a_mass_delete_is_blocked_and_can_be_undone() {
     node.kill();
     let node = Node::start_in(directory.path(), &[]);
     let ana = Client { node: &node, token };
+    let laptop = place::device_of("ana", "laptop");
     let device = held(&ana).await[0].clone();
     let told = ["device", "deletes", "entries", "of_entries"].map(|name| device[name].clone());
-    assert_eq!(told, [json!("laptop"), json!(21), json!(1071), json!(1377)]);
+    assert_eq!(told, [json!(laptop), json!(21), json!(1071), json!(1377)]);
     let dropbox = ana.call("/2/files/delete_v2", json!({ "path": "/26" })).await.json();
     assert_eq!(dropbox["error_summary"], "path_write/no_write_permission/..");
 
-    let document = json!({ "device": "laptop" });
+    let document = json!({ "device": laptop });
     let basic = STANDARD.encode(format!("ana:{}", made["password"].as_str().unwrap()));
     let program = Client { node: &node, token: String::new() };
     for path in ["/files/mass_delete/allow", "/files/mass_delete/undo"] {
         let headers = [("authorization", &*format!("Basic {basic}"))];
-        let told = program.send(Method::POST, path, &headers, document.to_string().into()).await;
+        let told =
+            program.send(Method::POST, &place::address(&ana.token, path), &headers, document.to_string().into()).await;
         assert_eq!(told.error(), (403, "denied".into()), "{path}");
     }
     ana.put("/by-another.txt", "", b"").await.ok();
     let headers = [("authorization", &*format!("Basic {basic}"))];
     let by_another = json!({ "path": "/by-another.txt" }).to_string();
-    program.send(Method::POST, "/files/delete", &headers, by_another.into()).await.ok();
+    program.send(Method::POST, &place::address(&ana.token, "/files/delete"), &headers, by_another.into()).await.ok();
     let undone = ana.call("/files/mass_delete/undo", document.clone()).await.ok();
     assert_eq!(undone, json!({ "entries": 1020, "has_more": false }));
     assert_eq!(folders(&ana).await, 1377);
@@ -88,3 +91,5 @@ async fn a_mass_delete_is_blocked_and_can_be_undone() {
     }
     assert_eq!(folders(&ana).await, 0);
 }
+
+also_in_a_space!(a_mass_delete_is_blocked_and_can_be_undone,);

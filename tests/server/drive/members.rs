@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::client::{Client, path_of};
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::{Node, error_of};
 use crate::s3_client::pattern;
 use crate::sync::machine::Machine;
@@ -208,7 +209,7 @@ async fn members_reach_nothing_outside_their_share() {
     assert_eq!(ben.put_piece(&session, b"ben", 0, 3).await.ok()["path"], "/up.txt", "a repeated request");
 
     // The folders of a disabled owner are not shared.
-    node.admin_ok(&["user", "disable", "ana"]);
+    place::close_drive(&node, "ana");
     until("ana's folders are not shared", async || member.get("/a.txt").await.status == 404).await;
     assert_eq!(shared(&ben).await, Vec::<Value>::new());
 }
@@ -255,7 +256,7 @@ async fn a_shared_file_opens_nothing_beside_it() {
     let file = &listed["files"][0];
     assert_eq!(
         (&listed["folders"], &file["owner"], &file["entry"]["path"]),
-        (&json!([]), &json!("ana"), &json!("/plan.txt"))
+        (&json!([]), &json!(place::owner_of("ana")), &json!("/plan.txt"))
     );
     let member = Member { client: &ben, root: file["root"].as_str().unwrap().to_owned() };
     assert_eq!(member.get("/plan.txt").await.body, "first");
@@ -327,15 +328,17 @@ async fn a_shared_folder_from_a_terminal() {
         assert!(output.status.success(), "{arguments:?}: {}", error_of(&output));
         String::from_utf8(output.stdout).unwrap()
     };
+    let owner = place::owner_of("ana");
+    let photos = format!("{owner}/Photos");
     let bytes = pattern((16 << 20) + 5, 7);
     ben.write("big.bin", &bytes);
     run(&ana, &["mkdir", "/Photos"]);
     run(&ana, &["share", "/Photos", "--with", "ben", "--role", "editor"]);
     let shared: Value = serde_json::from_str(&run(&ben, &["shared"])).unwrap();
-    assert_eq!((&shared[0]["owner"], &shared[0]["name"]), (&json!("ana"), &json!("Photos")));
-    run(&ben, &["--in", "ana/Photos", "put", ben.at("big.bin").to_str().unwrap(), "--to", "/new"]);
-    assert!(run(&ben, &["--in", "ana/Photos", "ls", "/new"]).contains("/new/big.bin"));
-    run(&ben, &["--in", "ana/Photos", "get", "/new", "--to", ben.at("back").to_str().unwrap()]);
+    assert_eq!((&shared[0]["owner"], &shared[0]["name"]), (&json!(owner), &json!("Photos")));
+    run(&ben, &["--in", &photos, "put", ben.at("big.bin").to_str().unwrap(), "--to", "/new"]);
+    assert!(run(&ben, &["--in", &photos, "ls", "/new"]).contains("/new/big.bin"));
+    run(&ben, &["--in", &photos, "get", "/new", "--to", ben.at("back").to_str().unwrap()]);
     assert!(std::fs::read(ben.at("back/new/big.bin")).unwrap() == bytes);
     run(&ana, &["unshare", "/Photos", "--with", "ben"]);
     assert!(!run(&ben, &["shared"]).contains("Photos"));
@@ -343,6 +346,14 @@ async fn a_shared_folder_from_a_terminal() {
     run(&ana, &["share", "/Photos/new/big.bin", "--with", "ben"]);
     let shared: Value = serde_json::from_str(&run(&ben, &["shared"])).unwrap();
     assert_eq!((&shared[0]["type"], &shared[0]["name"]), (&json!("file"), &json!("big.bin")));
-    run(&ben, &["--in", "ana/big.bin", "get", "/big.bin", "--to", ben.at("back").to_str().unwrap()]);
+    run(&ben, &["--in", &format!("{owner}/big.bin"), "get", "/big.bin", "--to", ben.at("back").to_str().unwrap()]);
     assert!(std::fs::read(ben.at("back/big.bin")).unwrap() == bytes);
 }
+
+also_in_a_space!(
+    a_shared_folder_has_what_roles_allow,
+    members_reach_nothing_outside_their_share,
+    members_see_changes_in_the_share_and_nothing_else,
+    a_shared_file_opens_nothing_beside_it,
+    a_shared_folder_from_a_terminal,
+);

@@ -6,12 +6,15 @@ use serde_json::json;
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 const SHARED: &str = "/Shared%20with%20me";
 const LOCK: &str =
     r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>"#;
 const OWNCLOUD: &str = "http://owncloud.org/ns";
+/// The part of a `fileid` that names the entry. The rest names the share or the space.
+const ENTRY_BITS: u64 = (1 << 40) - 1;
 
 struct Dav<'n> {
     name: &'static str,
@@ -28,7 +31,8 @@ impl<'n> Dav<'n> {
     fn url(&self, path: &str) -> String {
         let (kind, path) =
             path.strip_prefix('@').map_or(("files", path), |path| path.split_at(path.find('/').unwrap()));
-        format!("/remote.php/dav/{kind}/{}{}", self.name, path.replace('~', &format!("{SHARED}/ana")))
+        let of_ana = format!("{SHARED}/{}", place::owner_of("ana"));
+        format!("/remote.php/dav/{kind}/{}{}", self.name, path.replace('~', &of_ana))
     }
 
     /// Sends a request. `line` has a method, a path, and optionally a destination.
@@ -96,7 +100,7 @@ async fn the_matrix_of_roles() {
     }
     let file = users[3].values("~/in/a", "fileid").await.remove(0);
     let secret = ana.values("/desk/secret", "fileid").await[0].parse::<u64>().unwrap();
-    let beside = file.parse::<u64>().unwrap() >> 40 << 40 | secret;
+    let beside = (file.parse::<u64>().unwrap() & !ENTRY_BITS) | (secret & ENTRY_BITS);
     for path in ["/desk/in", "/desk/one"] {
         ana.client.call("/members/remove", json!({ "path": path, "user": "former" })).await.ok();
     }
@@ -270,6 +274,7 @@ async fn the_root_reflects_each_change_in_a_share_and_no_other() {
     let ana = Dav::for_user(&node, "ana").await;
     let ben = Dav::for_user(&node, "ben").await;
     ana.has(&["/x/in/sub/a", "/y/IN/b"]).await;
+    let owner = &place::owner_of("ana");
     let mut last = String::new();
     let mut has_changed = async || {
         let tag = ben.values("/", "getetag").await.remove(0);
@@ -281,7 +286,7 @@ async fn the_root_reflects_each_change_in_a_share_and_no_other() {
     ana.share("/x/in", "ben", "viewer").await;
     assert!(has_changed().await);
     assert_eq!(ben.values("/", "size").await, ["11", "11"], "what a sync will download");
-    assert_eq!(ben.values("~", "owner-id").await, ["ben", "ana"]);
+    assert_eq!(ben.values("~", "owner-id").await, ["ben", owner.as_str()]);
     assert_eq!(ben.values("~/in", "permissions").await, ["SGDNV", "SG"]);
     ana.has(&["/x/beside"]).await;
     assert!(!has_changed().await);
@@ -294,20 +299,21 @@ async fn the_root_reflects_each_change_in_a_share_and_no_other() {
     // Share a second entry with the same name, and a file that is already inside a share.
     ana.share("/y/IN", "ben", "viewer").await;
     ana.share("/x/in/sub/a", "ben", "editor").await;
-    let second = format!("IN ({})", ana.values("/y/IN", "fileid").await[0]);
-    assert_eq!(ben.values("~", "displayname").await, ["ana", "in", &second, "a"]);
+    let second = format!("IN ({})", ana.values("/y/IN", "fileid").await[0].parse::<u64>().unwrap() & ENTRY_BITS);
+    assert_eq!(ben.values("~", "displayname").await, [owner.as_str(), "in", &second, "a"]);
     assert_eq!(ben.ask(&format!("GET ~/{}/b", second.replace(' ', "%20"))).await.body, "/y/IN/b");
     assert_ne!(ben.values("~/a", "id").await, ben.values("~/in/sub/a", "id").await);
     assert_eq!(ben.status("MOVE ~/in/sub/a ~/a").await, 403, "it would delete the file");
     let received = "/ocs/v2.php/apps/files_sharing/api/v1/shares?format=json&shared_with_me=true";
     let received = &ben.client.send(Method::GET, received, &[], Bytes::new()).await.ok()["ocs"]["data"][2];
-    assert_eq!([&received["path"], &received["uid_owner"]], ["/Shared with me/ana/a", "ana"]);
+    assert_eq!(received["path"], format!("/Shared with me/{owner}/a"));
+    assert_eq!(received["uid_owner"], *owner);
 
     // A user's own entry is never hidden by the folder of shares.
     ben.has(&["/shared%20with%20me/mine"]).await;
     assert_eq!(ben.values("/", "displayname").await, ["", "Shared with me (2)", "shared with me"]);
     assert_eq!(ben.status(&format!("GET {SHARED}/mine")).await, 200);
-    assert_eq!(ben.status(&format!("GET {SHARED}%20(2)/ana/a")).await, 200);
+    assert_eq!(ben.status(&format!("GET {SHARED}%20(2)/{owner}/a")).await, 200);
     has_changed().await;
     ana.client.call("/files/delete", json!({ "path": "/y" })).await.ok();
     assert!(has_changed().await);
@@ -366,9 +372,10 @@ async fn an_infinite_depth_goes_into_shares() {
         let names = answer.text().split("<d:displayname>").skip(1).map(|rest| rest.split('<').next().unwrap());
         names.collect::<Vec<_>>().join(",")
     };
+    let owner = place::owner_of("ana");
     let infinity = [("depth", "infinity")];
-    assert_eq!(names("/", &infinity).await, ",Shared with me,ana,in,sub,a,own,deep,b");
-    assert_eq!(names("~", &infinity).await, "ana,in,sub,a");
+    assert_eq!(names("/", &infinity).await, format!(",Shared with me,{owner},in,sub,a,own,deep,b"));
+    assert_eq!(names("~", &infinity).await, format!("{owner},in,sub,a"));
     assert_eq!(names("~/in/sub", &infinity).await, "sub,a");
     assert_eq!(names("/own", &[]).await, "own,deep,b");
 }
@@ -408,7 +415,7 @@ async fn chunks_and_moves_respect_the_owner() {
     let node = Node::start(&[]);
     let ana = Dav::for_user(&node, "ana").await;
     let ben = Dav::for_user(&node, "ben").await;
-    node.admin_ok(&["user", "quota", "ana", "1MiB"]);
+    place::set_quota(&node, "ana", "1MiB");
     ana.has(&["/in/sub/a"]).await;
     ana.share("/in", "ben", "editor").await;
     ana.share("/in/sub", "ben", "editor").await;
@@ -443,3 +450,15 @@ async fn chunks_and_moves_respect_the_owner() {
     assert_eq!(ben.status("MOVE @uploads/t/.file ~/in/late").await, 403);
     assert_eq!(ana.client.paths("").await, before);
 }
+
+also_in_a_space!(
+    the_matrix_of_roles,
+    a_save_through_other_names_keeps_the_file_and_its_members,
+    a_save_through_a_random_name_keeps_the_file_in_each_api,
+    a_date_that_is_set_after_the_upload_is_the_date_of_the_file,
+    the_root_reflects_each_change_in_a_share_and_no_other,
+    locks_bind_owner_and_members_and_reveal_nothing_outside_the_share,
+    an_infinite_depth_goes_into_shares,
+    a_failed_date_condition_or_a_foreign_destination_stops_a_change,
+    chunks_and_moves_respect_the_owner,
+);

@@ -208,4 +208,7 @@ async fn without_an_editor_nothing_is_offered() {
     assert_eq!(get(&ana, "/files/office?path=/a.odt").await.status, 501);
 }
 
-also_in_a_space!(a_save_replaces_only_what_the_editor_has_seen);
+also_in_a_space!(
+    a_save_replaces_only_what_the_editor_has_seen,
+    a_token_opens_one_file_and_ends_with_the_rights_of_its_user,
+);

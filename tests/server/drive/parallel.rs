@@ -129,5 +129,7 @@ async fn pieces_that_cannot_be_assembled_are_refused_at_once() {
 
 also_in_a_space!(
     pieces_in_any_order_make_a_file_once_even_across_a_crash,
-    pieces_that_cannot_be_assembled_are_refused_at_once
+    pieces_that_come_last_together_make_one_file,
+    pieces_that_arrive_twice_at_once_do_not_exceed_the_limit,
+    pieces_that_cannot_be_assembled_are_refused_at_once,
 );

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::client::Client;
 use crate::answer::Answer;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 const SPACES: &str = r#"xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns" xmlns:nc="http://nextcloud.org/ns""#;
@@ -25,8 +26,9 @@ async fn send_request(
 }
 
 async fn search(client: &Client<'_>, scope: &str, rest: &str) -> Answer {
-    let from =
-        format!("<d:from><d:scope><d:href>/files/{scope}</d:href><d:depth>infinity</d:depth></d:scope></d:from>");
+    let address = place::address(&client.token, &format!("/remote.php/dav/files/{scope}/"));
+    let scope = address.trim_start_matches("/remote.php/dav").trim_end_matches('/');
+    let from = format!("<d:from><d:scope><d:href>{scope}</d:href><d:depth>infinity</d:depth></d:scope></d:from>");
     let search = format!("<d:basicsearch><d:select>{PROPS}</d:select>{from}{rest}</d:basicsearch>");
     send_request(
         client,
@@ -75,6 +77,7 @@ async fn the_gallery_finds_what_the_user_may_list() {
     let (ana, ben) = ana_and_ben(&node).await;
     let newest = "<d:orderby><d:order><d:prop><d:getlastmodified/></d:prop><d:descending/></d:order></d:orderby>";
     let pictures = clause("like", "d:getcontenttype", "image/%") + newest;
+    let owner = place::owner_of("ana");
     let id = values(&search(&ana, "ana", &clause("eq", "d:displayname", "old.png")).await, "oc:fileid");
     for (client, scope, rest, expected) in [
         (&ana, "ana", pictures.clone(), "new.png,Sea.png,old.png"),
@@ -85,8 +88,8 @@ async fn the_gallery_finds_what_the_user_may_list() {
         (&ana, "ana", clause("eq", "oc:fileid", &id), "old.png"),
         (&ana, "ana/trip", clause("eq", "oc:fileid", &id), ""),
         (&ben, "ben", pictures.clone(), "Sea.png"),
-        (&ben, "ben/Shared with me/ana", pictures.clone(), "Sea.png"),
-        (&ben, "ben/Shared%20with%20me/ana/trip", pictures.clone(), "Sea.png"),
+        (&ben, format!("ben/Shared with me/{owner}").as_str(), pictures.clone(), "Sea.png"),
+        (&ben, format!("ben/Shared%20with%20me/{owner}/trip").as_str(), pictures.clone(), "Sea.png"),
     ] {
         assert_eq!(values(&search(client, scope, &rest).await, "d:displayname"), expected, "{scope} {rest}");
     }
@@ -115,12 +118,12 @@ async fn favourites_are_the_stars() {
         );
     }
     let rule = "<oc:favorite>1</oc:favorite>";
-    assert_eq!(values(&report(&ana, "ana", rule).await, "d:displayname"), "Sea.png,old.png");
+    assert_eq!(values(&report(&ana, "ana/", rule).await, "d:displayname"), "Sea.png,old.png");
     assert_eq!(values(&report(&ana, "ana/trip", rule).await, "d:displayname"), "Sea.png");
     assert_eq!(values(&search(&ana, "ana", &clause("eq", "oc:favorite", "yes")).await, "oc:favorite"), "1,1");
     assert_eq!(values(&report(&ben, "ben", rule).await, "d:displayname"), "");
     assert_eq!(report(&ben, "ana", rule).await.status, 403);
-    assert_eq!(report(&ana, "ana", "<oc:systemtag>1</oc:systemtag>").await.status, 501);
+    assert_eq!(report(&ana, "ana/", "<oc:systemtag>1</oc:systemtag>").await.status, 501);
 }
 
 #[tokio::test]
@@ -140,11 +143,13 @@ async fn a_preview_needs_the_rights_of_its_file() {
     let own = values(&own, "oc:fileid");
     let shared = values(&shared, "oc:fileid");
     let by_id = |id: &str| format!("core/preview?fileId={id}&x=128&y=100&a=1&mode=cover");
+    let owner = place::owner_of("ana");
+    let top = place::space_of("ana").map_or_else(String::new, |space| format!("/Shared%20with%20me/{space}"));
     ana.call("/files/delete", json!({ "path": "/old.png" })).await.ok();
     for (client, address) in [
         (&ben, by_id(&shared)),
-        (&ben, "core/preview.png?file=%2FShared%20with%20me%2Fana%2Ftrip%2FSea.png&x=128&y=-1".to_owned()),
-        (&ana, "apps/files/api/v1/thumbnail/128/128/trip/Sea.png".to_owned()),
+        (&ben, format!("core/preview.png?file=%2FShared%20with%20me%2F{owner}%2Ftrip%2FSea.png&x=128&y=-1")),
+        (&ana, format!("apps/files/api/v1/thumbnail/128/128{top}/trip/Sea.png")),
         (&ana, format!("apps/files_trashbin/preview?fileId={own}&x=128&y=128")),
     ] {
         let answer = get(client, &address).await;
@@ -153,10 +158,10 @@ async fn a_preview_needs_the_rights_of_its_file() {
         assert_eq!(get(&Client { node: &node, token: String::new() }, &address).await.status, 401);
     }
     let private: u64 = values(&named(&ana, "ana", "new.png").await, "oc:fileid").parse().unwrap();
-    let beside = (shared.parse::<u64>().unwrap() >> 40 << 40) | private;
+    let beside = (shared.parse::<u64>().unwrap() >> 40 << 40) | (private % (1 << 40));
     assert_eq!(get(&ben, &by_id(&beside.to_string())).await.status, 404);
     assert_eq!(get(&ana, &by_id(&own)).await.status, 404);
-    assert_eq!(get(&ana, "core/preview.png?file=/trip/notes.txt").await.status, 404);
+    assert_eq!(get(&ana, &format!("core/preview.png?file={top}/trip/notes.txt")).await.status, 404);
     ana.call("/members/remove", json!({ "path": "/trip", "user": "ben" })).await.ok();
     assert_eq!(get(&ben, &by_id(&shared)).await.status, 404);
 }
@@ -182,8 +187,9 @@ async fn strangers_and_former_members_get_nothing() {
     ana.call("/members/set", json!({ "path": "/trip", "user": "ben", "role": "editor" })).await.ok();
     let set = "<d:set><d:prop><oc:favorite>1</oc:favorite></d:prop></d:set>";
     let star = format!("<d:propertyupdate {SPACES}>{set}</d:propertyupdate>");
-    let sea = "/remote.php/dav/files/ben/Shared%20with%20me/ana/trip/Sea.png";
-    assert_eq!(send_request(&ben, "PROPPATCH", sea, &[], star.into()).await.status, 207);
+    let owner = place::owner_of("ana");
+    let sea = format!("/remote.php/dav/files/ben/Shared%20with%20me/{owner}/trip/Sea.png");
+    assert_eq!(send_request(&ben, "PROPPATCH", &sea, &[], star.into()).await.status, 207);
     for (client, name, stars) in [(&ben, "ben", "1"), (&ana, "ana", "")] {
         assert_eq!(values(&search(client, name, &clause("eq", "oc:favorite", "yes")).await, "oc:favorite"), stars);
     }
@@ -196,12 +202,19 @@ async fn strangers_and_former_members_get_nothing() {
             assert_eq!(values(&search(client, name, &clause("eq", "oc:fileid", id)).await, "d:href"), "");
         }
         assert_eq!(values(&search(client, name, &everything).await, "d:href"), "");
-        assert_eq!(search(client, &format!("{name}/Shared with me/ana/trip"), &everything).await.status, 404);
+        assert_eq!(search(client, &format!("{name}/Shared with me/{owner}/trip"), &everything).await.status, 404);
         assert_eq!(search(client, "ana", &everything).await.status, 403);
-        let by_path = "/index.php/apps/files/api/v1/thumbnail/64/64/Shared%20with%20me/ana/trip/Sea.png";
-        assert_eq!(send_request(client, "GET", by_path, &[], Vec::new()).await.status, 404);
+        let by_path = format!("/index.php/apps/files/api/v1/thumbnail/64/64/Shared%20with%20me/{owner}/trip/Sea.png");
+        assert_eq!(send_request(client, "GET", &by_path, &[], Vec::new()).await.status, 404);
         let root = format!("/remote.php/dav/files/{name}");
         let listed = send_request(client, "PROPFIND", &root, &[("depth", "infinity")], Vec::new()).await;
         assert_eq!(values(&listed, "d:href"), format!("{root}/"));
     }
 }
+
+also_in_a_space!(
+    the_gallery_finds_what_the_user_may_list,
+    favourites_are_the_stars,
+    a_preview_needs_the_rights_of_its_file,
+    strangers_and_former_members_get_nothing,
+);

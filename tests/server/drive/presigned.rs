@@ -136,5 +136,6 @@ async fn an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start()
 
 also_in_a_space!(
     parts_go_to_s3_and_become_a_file,
-    an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start
+    presigned_urls_come_in_pages,
+    an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start,
 );

@@ -102,4 +102,4 @@ async fn send_truncated(client: &Client<'_>, session: &str, sent: &[u8]) {
     drop(socket);
 }
 
-also_in_a_space!(pieces_make_a_file_once, an_aborted_upload_is_gone);
+also_in_a_space!(pieces_make_a_file_once, an_aborted_upload_is_gone, bytes_before_a_break_count_and_survive_a_crash,);

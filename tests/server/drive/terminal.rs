@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use super::limited_proxy::LimitedProxy;
+use crate::drive::place::also_in_a_space;
 use crate::node::{Node, error_of};
 use crate::s3_client::pattern;
 use crate::sync::machine::Machine;
@@ -208,3 +209,10 @@ async fn files_are_trashed_restored_and_shared() {
     run(&machine, &["unshare", locked["id"].as_str().unwrap()]);
     assert_eq!(download(&locked).await.error(), (404, "not_found".into()));
 }
+
+also_in_a_space!(
+    a_large_file_is_uploaded_and_downloaded_even_if_the_command_is_killed,
+    a_large_file_whose_name_is_taken_is_sent_once_at_most,
+    an_earlier_finished_upload_is_not_reused_for_a_deleted_file,
+    files_are_trashed_restored_and_shared,
+);

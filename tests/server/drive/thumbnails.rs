@@ -288,4 +288,10 @@ async fn a_thumbnail_outlasts_a_restart_but_not_its_file() {
     assert!(kept() == of_a, "a thumbnail that is made again is encrypted with another nonce");
 }
 
-also_in_a_space!(pictures_are_made_small_and_upright, a_cached_thumbnail_needs_the_rights_of_its_file);
+also_in_a_space!(
+    pictures_are_made_small_and_upright,
+    a_cached_thumbnail_needs_the_rights_of_its_file,
+    pdfs_and_videos_show_their_beginning,
+    a_photo_of_an_iphone_becomes_a_jpeg,
+    a_thumbnail_outlasts_a_restart_but_not_its_file,
+);

@@ -11,6 +11,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::node::{Node, error_of};
 use crate::sync::machine::Machine;
 
@@ -199,3 +200,10 @@ async fn one_failed_file_does_not_stop_a_folder() {
     assert_eq!(fs::read(to.join("music/2/c.mp3")).unwrap(), b"music/2/c.mp3");
     assert!(to.join(&long[1..]).exists());
 }
+
+also_in_a_space!(
+    an_upload_stores_the_contents_of_a_file_at_one_moment,
+    sync_stores_no_mixture_of_a_file_that_is_being_written,
+    a_download_has_its_own_date_and_replaces_nothing_unasked,
+    one_failed_file_does_not_stop_a_folder,
+);

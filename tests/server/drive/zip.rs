@@ -137,6 +137,7 @@ async fn chosen_entries_are_one_archive() {
 also_in_a_space!(
     a_folder_is_one_archive,
     an_archive_is_a_snapshot_of_the_time_of_its_request,
+    a_permanently_deleted_file_aborts_an_archive,
     a_visitor_gets_a_folder_as_one_download,
-    chosen_entries_are_one_archive
+    chosen_entries_are_one_archive,
 );

@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 
 use super::machine::{Machine, random_bytes};
 use crate::drive::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 fn set(path: &Path, (seconds, is_executable): (i64, bool)) {
@@ -86,3 +87,9 @@ async fn a_private_file_stays_private() {
     two.sync();
     assert!(ana.call("/files/metadata", json!({ "path": "/Docs/key" })).await.ok()["private"].is_null());
 }
+
+also_in_a_space!(
+    a_date_and_the_executable_bit_follow_without_new_contents,
+    put_and_get_carry_the_date_and_the_executable_bit,
+    a_private_file_stays_private,
+);

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::machine::{Machine, random_bytes};
 use crate::drive::client::Client;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::{Node, error_of};
 use crate::until::until;
 
@@ -100,7 +101,8 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     ana.put("/Team/Docs/plan.txt", "", b"plan").await.ok();
     let set_role =
         async |role: &str| ana.call("/members/set", json!({ "path": "/Team", "user": "bob", "role": role })).await.ok();
-    let sync = || bobs.sync_command().args(["--once", "--in", "ana/Team"]).output().unwrap();
+    let team = format!("{}/Team", place::owner_of("ana"));
+    let sync = || bobs.sync_command().args(["--once", "--in", &team]).output().unwrap();
     set_role("viewer").await;
     assert_success(&sync());
     let is_read_only = || bobs.at("plan.txt").metadata().unwrap().permissions().readonly();
@@ -139,3 +141,11 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     assert!(!sync().status.success());
     assert_eq!(names(&bobs), ["large"]);
 }
+
+also_in_a_space!(
+    a_running_sync_follows_its_ignore_file,
+    the_ignore_file_of_the_drive_arrives_before_anything_is_uploaded,
+    the_ignore_file_of_a_subfolder_counts_there_even_after_the_folder_is_deleted,
+    unselected_folders_are_neither_fetched_nor_deleted,
+    a_shared_folder_is_synced_as_far_as_the_role_allows,
+);

@@ -10,6 +10,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::machine::Machine;
 use crate::drive::client::Client;
+use crate::drive::place::also_in_a_space;
 use crate::node::Node;
 
 const ROUNDS: usize = 25;
@@ -160,3 +161,5 @@ async fn two_machines_converge_and_nothing_is_lost() {
         written.all.iter().copied().filter(|n| !written.given_up.contains(n) && !kept.contains(n)).collect();
     assert!(lost.is_empty(), "lost: {lost:?}");
 }
+
+also_in_a_space!(two_machines_converge_and_nothing_is_lost,);
