@@ -221,6 +221,9 @@ pub enum PlaceRecord {
 pub struct FormerPlaceRecord {
     pub until_ms: u64,
     pub place: FormerPlace,
+    /// Who took the entry from this place.
+    #[since(level = 4)]
+    pub by: Option<Author>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Field)]

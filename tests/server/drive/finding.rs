@@ -54,13 +54,13 @@ async fn activity_lists_the_changes_in_a_folder_and_nothing_else() {
     ana.call("/files/purge", json!({ "trashed": delete("/in/g").await["trashed"] })).await.ok();
 
     let expected = [
-        "restored /f",
+        "restored /f ana",
         "deleted /e ana",
-        "moved_out /d",
-        "renamed /c2 c",
+        "moved_out /d ana",
+        "renamed /c2 c ana",
         "changed /b ben",
-        "moved /sub",
-        "renamed /sub/plain",
+        "moved /sub ana",
+        "renamed /sub/plain ana",
         "added /a ana",
     ];
     assert_eq!(activity(&ben, &format!("?{root}"), json!({})).await, expected);

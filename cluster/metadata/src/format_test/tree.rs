@@ -96,7 +96,7 @@ fn link(role: LinkRole) -> LinkRecord {
 }
 
 fn former_place_record(place: FormerPlace) -> FormerPlaceRecord {
-    FormerPlaceRecord { until_ms: 1_790_000_000_000, place }
+    FormerPlaceRecord { until_ms: 1_790_000_000_000, place, by: None }
 }
 
 fn device_deletes(held_ms: Option<u64>) -> DeviceDeletes {

@@ -49,7 +49,7 @@ struct EventJson {
     entry: EntryJson,
     /// The name before it was `renamed`.
     former_name: Option<String>,
-    /// `author` and `device` are only known for contents and deletions.
+    /// `null` for a new folder, and if the account was deleted.
     author: Option<String>,
     device: Option<String>,
 }

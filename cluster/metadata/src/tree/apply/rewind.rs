@@ -299,7 +299,7 @@ impl TreeDraft<'_, '_> {
         for (seq, _) in known.iter().take(excess) {
             self.bucket.draft.delete(self.space.former_place(entry, *seq));
         }
-        let record = FormerPlaceRecord { until_ms: self.time_ms(), place };
+        let record = FormerPlaceRecord { until_ms: self.time_ms(), place, by: Some(self.author.clone()) };
         self.bucket.draft.put(self.space.former_place(entry, seq), &record);
         Ok(())
     }

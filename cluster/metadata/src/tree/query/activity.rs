@@ -41,7 +41,7 @@ pub enum Action {
 pub struct ActivityEvent {
     pub action: Action,
     pub time_ms: u64,
-    /// The author, if known. Only revisions and the trash record one.
+    /// The author, if known. A new folder has none, and neither has a move from before format level 4.
     pub by: Option<Author>,
     pub event: TreeEvent,
 }
@@ -141,7 +141,7 @@ fn entry_activity(scope: &FeedScope<'_>, entry: EntryId, files_only: bool) -> Re
                 }
                 FormerPlace::Folder { .. } => Action::Moved,
             };
-            (action, former.until_ms, None)
+            (action, former.until_ms, former.by)
         }
     };
     Ok(Some(ActivityEvent {
@@ -170,7 +170,8 @@ fn vacated_activity(scope: &FeedScope<'_>, parent: EntryId, key: &str, seq: u64)
         return Ok(Some(ActivityEvent { action: Action::Deleted, time_ms, by: Some(item.by), event }));
     }
     let current = find(scope.view, scope.space, &At::Entry(entry))?;
-    let is_last_move = former_places(scope.view, scope.space, entry)?.pop().is_some_and(|(last, _)| last == seq);
+    let Some((last_seq, former)) = former_places(scope.view, scope.space, entry)?.pop() else { return Ok(None) };
     let is_outside = current.is_some_and(|found| !found.route.contains(scope.folder));
-    Ok((is_outside && is_last_move).then_some(ActivityEvent { action: Action::MovedOut, time_ms, by: None, event }))
+    let moved_out = ActivityEvent { action: Action::MovedOut, time_ms, by: former.by, event };
+    Ok((is_outside && last_seq == seq).then_some(moved_out))
 }
