@@ -92,7 +92,9 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
             if json {
                 return output::print_json(&addressee);
             }
-            println!("{}", addressee.address.as_deref().unwrap_or(pick("none", "없음")));
+            // Older servers send only `address`.
+            let shown = addressee.display_address.or(addressee.address);
+            println!("{}", shown.as_deref().unwrap_or(pick("none", "없음")));
             Ok(())
         }
     }

@@ -153,7 +153,8 @@ def test_nothing_is_sent_without_tls_trust_or_the_password(office):
 def test_an_invitation_and_a_forgotten_password(office):
     assert office.admin("mail", "invite", "ann@example.com", "--name", "ann") == {"name": "ann", "link": None}
     token = office.relay.token("ann", 1)
-    assert office.post(None, "/account/mail/link", token=token).json() == {"kind": "invitation", "user": "ann", "address": "ann@example.com"}
+    opened = office.post(None, "/account/mail/link", token=token).json()
+    assert opened == {"kind": "invitation", "user": "ann", "address": "ann@example.com", "display_address": "ann@example.com"}
     guessed = ("B" if token[0] == "A" else "A") + token[1:]
     assert [office.use(guessed), office.use(token, "short"), office.use(token, PASSWORD), office.use(token)] == [400, 400, 204, 400]
     ann = sign_in(office.server, "ann")

@@ -33,6 +33,14 @@ impl MailAddress {
         self.0.to_string()
     }
 
+    /// Returns a stored address as people write it, with its domain in Unicode. `parse` turns the result into the same
+    /// address again.
+    pub fn for_display(stored: &str) -> String {
+        let Some((local_part, domain)) = stored.rsplit_once('@') else { return stored.to_owned() };
+        let decoded = format!("{local_part}@{}", idna::domain_to_unicode(domain).0);
+        if !decoded.is_ascii() && Self::key(&decoded) == Self::key(stored) { decoded } else { stored.to_owned() }
+    }
+
     /// Returns the form that all spellings of an address share: in lower case, with the domain in punycode. Returns
     /// `None` if the text is not an address.
     pub fn key(text: &str) -> Option<String> {
@@ -64,6 +72,14 @@ mod tests {
         }
         assert_eq!(MailAddress::key("ann"), None);
         assert!(MailAddress::parse("ann@bü cher.example").is_err());
+    }
+
+    #[test]
+    fn only_valid_punycode_is_decoded_for_display() {
+        assert_eq!(MailAddress::for_display("Ann@xn--bcher-kva.example"), "Ann@bücher.example");
+        for unchanged in ["Ann@Example.com", "ann@xn--a.example", "xn--bcher-kva@example.com"] {
+            assert_eq!(MailAddress::for_display(unchanged), unchanged);
+        }
     }
 
     #[test]

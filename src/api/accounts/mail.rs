@@ -11,7 +11,7 @@ use onggi_cluster::metadata::mail::{MailKind, MailLanguage};
 use onggi_formats::language::Language;
 use onggi_services::Secret;
 use onggi_services::accounts::Caller;
-use onggi_services::mail::OwnMail;
+use onggi_services::mail::{MailAddress, OwnMail};
 use onggi_web_middleware::auth::{PeerAddress, Result};
 use onggi_web_middleware::headers::Origin;
 use serde::{Deserialize, Serialize};
@@ -60,9 +60,13 @@ struct MailServer {
 struct MailSettings {
     /// Whether this server sends mail.
     available: bool,
+    /// An international domain is in punycode.
     address: Option<String>,
+    /// The address as people write it, with its domain in Unicode.
+    display_address: Option<String>,
     /// A new address that waits for its confirmation.
     pending_address: Option<String>,
+    display_pending_address: Option<String>,
     /// The address comes from an identity provider or a directory, and cannot be changed here.
     managed: bool,
     /// Whether a change of the address needs the password.
@@ -110,6 +114,8 @@ struct MailLink {
     kind: MailLinkKind,
     user: String,
     address: String,
+    /// The address as people write it, with its domain in Unicode.
+    display_address: String,
 }
 
 /// What a mailed link is for.
@@ -135,7 +141,9 @@ async fn settings(accounts: &Accounts, caller: &Caller) -> Result<Response> {
     Ok(crate::json(&MailSettings {
         available: accounts.mail.has_server(),
         muted: KindOfMail::ALL.into_iter().filter(|kind| contact.muted.contains(&kind.stored())).collect(),
+        display_address: contact.address.as_deref().map(MailAddress::for_display),
         address: contact.address,
+        display_pending_address: pending.as_deref().map(MailAddress::for_display),
         pending_address: pending,
         managed: contact.is_managed,
         needs_password: recipient.is_local,
@@ -263,7 +271,8 @@ pub async fn open_link(
         MailKind::Address => MailLinkKind::Address,
         _ => MailLinkKind::Password,
     };
-    Ok(crate::json(&MailLink { kind, user: link.name, address: link.address }))
+    let display_address = MailAddress::for_display(&link.address);
+    Ok(crate::json(&MailLink { kind, user: link.name, address: link.address, display_address }))
 }
 
 /// Set the password or confirm the address with a mailed link

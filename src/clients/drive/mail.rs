@@ -57,8 +57,11 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
     if settings["available"] == false {
         println!("{}", pick("this server sends no mail", "이 서버는 메일을 보내지 않습니다"));
     }
-    println!("{}", say!("address   {}", "주소      {}", settings["address"].as_str().unwrap_or(pick("none", "없음"))));
-    if let Some(pending) = settings["pending_address"].as_str() {
+    println!(
+        "{}",
+        say!("address   {}", "주소      {}", shown_address(&settings, "address").unwrap_or(pick("none", "없음")))
+    );
+    if let Some(pending) = shown_address(&settings, "pending_address") {
         println!(
             "{}",
             say!(
@@ -72,6 +75,11 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
         println!("{kind:<8}  {}", if is_muted(&settings, kind) { pick("off", "꺼짐") } else { pick("on", "켜짐") });
     }
     Ok(())
+}
+
+/// Returns an address with its domain in Unicode. Older servers send only the punycode.
+fn shown_address<'s>(settings: &'s Value, field: &str) -> Option<&'s str> {
+    settings[format!("display_{field}")].as_str().or_else(|| settings[field].as_str())
 }
 
 fn is_muted(settings: &Value, kind: &str) -> bool {

@@ -56,7 +56,7 @@ pub async fn send_test(State(api): State<AdminApi>, body: Bytes) -> Result<Json<
     sent.map_err(|cause| {
         AdminError::conflict(&format!("the mail was not sent: {cause}")).because(Reason::MailNotSent { cause })
     })?;
-    Ok(Json(MailRecipient { address: Some(address.text()) }))
+    Ok(Json(recipient(Some(address.text()))))
 }
 
 /// Invite a new user
@@ -67,7 +67,7 @@ pub async fn send_test(State(api): State<AdminApi>, body: Bytes) -> Result<Json<
 pub async fn invite(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Invited>> {
     let Invite { address, name, admin, quota_bytes, language } = wire::parse(&body)?;
     let address = parse(&address)?;
-    let name = name.map_or_else(|| address.text(), |name| name.trim().to_owned());
+    let name = name.map_or_else(|| MailAddress::for_display(&address.text()), |name| name.trim().to_owned());
     check_user_name(&name)?;
     let language = match language.as_deref() {
         None | Some("en") => MailLanguage::English,
@@ -89,7 +89,7 @@ pub async fn invite(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Inv
 )]
 pub async fn address(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<MailRecipient>> {
     let user = api.services.identity.user_by_name(&name).await?.id;
-    Ok(Json(MailRecipient { address: api.services.mail.address_of(user).await? }))
+    Ok(Json(recipient(api.services.mail.address_of(user).await?)))
 }
 
 /// Set or remove a user's mail address
@@ -108,7 +108,11 @@ pub async fn set_address(
     let user = api.services.identity.user_by_name(&name).await?.id;
     let text = address.as_ref().map(MailAddress::text);
     api.services.mail.set_address(user, address).await?;
-    Ok(Json(MailRecipient { address: text }))
+    Ok(Json(recipient(text)))
+}
+
+fn recipient(address: Option<String>) -> MailRecipient {
+    MailRecipient { display_address: address.as_deref().map(MailAddress::for_display), address }
 }
 
 fn parse(text: &str) -> Result<MailAddress> {

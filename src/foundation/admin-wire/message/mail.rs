@@ -54,9 +54,12 @@ audited!(Addressee { shown: [address] });
 /// The mail address of a user, or the recipient of a test mail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MailRecipient {
-    /// The mail address, or null if the user has none.
+    /// The mail address, or null if the user has none. An international domain is in punycode.
     #[schema(required)]
     pub address: Option<String>,
+    /// The address as people write it, with its domain in Unicode.
+    #[schema(required)]
+    pub display_address: Option<String>,
 }
 
 /// An invitation for a new user.
