@@ -149,15 +149,17 @@ impl AccountService {
         Ok(account.await?)
     }
 
+    /// Returns the account that has this address, unless several have it, or it is also the account's name.
     async fn account_by_address(&self, typed: &str) -> Result<Option<Account>> {
         if !typed.contains('@') {
             return Ok(None);
         }
         let typed = typed.to_owned();
-        let account = self.metadata.read_system(move |view| match address::only_holder(view, &typed)? {
-            Some(user) => Account::read(view, user.id),
-            None => Ok(None),
-        });
+        let account =
+            self.metadata.read_system(move |view| match &address::Candidates::read(view, &typed)?.holders[..] {
+                [user] => Account::read(view, user.id),
+                _ => Ok(None),
+            });
         Ok(account.await?)
     }
 

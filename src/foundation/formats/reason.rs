@@ -169,6 +169,7 @@ reasons! {
     "space_name_not_folder_name" => SpaceNameNotFolderName,
     "last_manager" => LastManager,
     "ambiguous_mail_address" => AmbiguousMailAddress,
+    "name_is_another_address" => NameIsAnotherAddress,
 
     // Buckets.
     "bucket_name_taken" => BucketNameTaken,

@@ -1,8 +1,8 @@
 //! Finds people by their mail addresses, in any letter case and with the domain in Unicode or in punycode
 //! (docs/internals/mail.md).
 //!
-//! Invariants: a user's name wins over another user's address, and an address that waits for its confirmation finds
-//! nobody.
+//! Invariants: a text that is one user's name and another user's address finds both, and an address that waits for its
+//! confirmation finds nobody.
 
 use std::time::Instant;
 
@@ -10,6 +10,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::{self, UserRecord};
 use onggi_cluster::metadata::mail;
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_formats::reason::{Message, Reason};
 use onggi_mail::MailAddress;
 
 use crate::accounts::{AccountService, Result, user_name};
@@ -35,17 +36,49 @@ pub(crate) fn holders(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Re
     Ok(found)
 }
 
-/// Returns the person who has this address, unless several have it.
-pub(crate) fn only_holder(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
-    let mut found = holders(view, typed)?;
-    Ok(if found.len() == 1 { found.pop() } else { None })
+/// The people for whom a typed name or address may stand.
+pub(crate) struct Candidates {
+    pub named: Option<UserRecord>,
+    /// The other people who have the text as their address.
+    pub holders: Vec<UserRecord>,
 }
 
-/// Returns the person with this name, or else the people with this address.
-pub(crate) fn people_called(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Vec<UserRecord>> {
-    match user_name::find(view, typed)? {
-        Some(user) => Ok(vec![user]),
-        None => holders(view, typed),
+impl Candidates {
+    pub fn read(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Self> {
+        let named = user_name::find(view, typed)?;
+        let mut holders = holders(view, typed)?;
+        if let Some(named) = &named {
+            // A user who has both the name and the address is meant, because the name tells its holders apart.
+            if holders.iter().any(|holder| holder.id == named.id) {
+                holders.clear();
+            }
+            holders.retain(|holder| holder.enabled);
+        }
+        Ok(Self { named, holders })
+    }
+
+    /// Returns all candidates, beginning with the one who has the name.
+    pub fn all(&self) -> impl Iterator<Item = &UserRecord> {
+        self.named.iter().chain(&self.holders)
+    }
+
+    /// Returns the person who is meant, if there is any. Fails if that could be more than one person.
+    pub fn only(mut self) -> std::result::Result<Option<UserRecord>, Message> {
+        if self.holders.is_empty() {
+            return Ok(self.named);
+        }
+        if self.named.is_some_and(|named| named.enabled) {
+            return Err(Reason::NameIsAnotherAddress.message(
+                "this is the name of one user and the mail address of another: use the address of the first, or the \
+                 name of the second",
+            ));
+        }
+        if self.holders.len() > 1 {
+            return Err(
+                Reason::AmbiguousMailAddress.message("several users have this mail address: use the user's name")
+            );
+        }
+        Ok(self.holders.pop())
     }
 }
 

@@ -92,6 +92,11 @@ impl Attempt<'_> {
         is_charged
     }
 
+    /// Chooses which of several charged accounts gets its attempt back. For the others, the password was a wrong guess.
+    pub fn refund_to(&mut self, user: UserId) {
+        self.account = Some(self.failures.cell_of(&user));
+    }
+
     pub fn succeeded(self) {
         if let Some(cell) = self.account {
             refund(&self.failures.accounts, cell, USER_BUDGET);

@@ -59,6 +59,14 @@ struct VerifiedUser {
     password: PasswordRecord,
 }
 
+/// What the `user` of a sign-in may be.
+#[derive(Clone, Copy)]
+enum Lookup {
+    /// The name of a user who is signed in already.
+    Name,
+    NameOrAddress,
+}
+
 impl AccountService {
     /// Signs in with the password of the resource owner, for first-party clients.
     pub async fn sign_in(&self, sign_in: SignIn) -> Result<Tokens> {
@@ -158,7 +166,8 @@ impl AccountService {
         let device = String::new();
         let client = String::new();
         let sign_in = SignIn { user: principal.name.clone(), password, second_factor, device, client, address };
-        let verified = self.authenticate_for(&principal.credential_check, &sign_in, Purpose::Access).await?;
+        let verified =
+            self.authenticate_for(&principal.credential_check, &sign_in, Lookup::Name, Purpose::Access).await?;
         // Another user may have this name in the meantime.
         if verified.user.id == principal.user { Ok(verified.password) } else { Err(AccountError::WrongPassword) }
     }
@@ -166,7 +175,8 @@ impl AccountService {
     /// Authenticates a user who wants to change their second factors. Returns the user, and the value of `sign_ins` for
     /// which the proof is valid.
     pub(super) async fn authenticate_for_factor_change(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
-        let verified = self.authenticate_for(&CredentialCheck::none(), sign_in, Purpose::Factors).await?;
+        let verified =
+            self.authenticate_for(&CredentialCheck::none(), sign_in, Lookup::NameOrAddress, Purpose::Factors).await?;
         Ok((verified.user, verified.password.sign_ins))
     }
 
@@ -186,7 +196,7 @@ impl AccountService {
     }
 
     async fn authenticate(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
-        self.authenticate_for(&CredentialCheck::none(), sign_in, Purpose::Access).await
+        self.authenticate_for(&CredentialCheck::none(), sign_in, Lookup::NameOrAddress, Purpose::Access).await
     }
 
     /// Checks the password and the second factor. Every API that accepts a user's password calls this function.
@@ -195,9 +205,10 @@ impl AccountService {
         &self,
         check: &CredentialCheck,
         sign_in: &SignIn,
+        lookup: Lookup,
         purpose: Purpose,
     ) -> Result<VerifiedUser> {
-        let verified = match self.check_first_factor(check, sign_in).await {
+        let verified = match self.check_first_factor(check, sign_in, lookup).await {
             Ok(verified) => {
                 let checked = Box::pin(self.check_second_factor(&verified.user, &sign_in.second_factor, purpose)).await;
                 checked.map(|()| verified)
@@ -218,12 +229,17 @@ impl AccountService {
         verified
     }
 
-    async fn check_first_factor(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<VerifiedUser> {
+    async fn check_first_factor(
+        &self,
+        check: &CredentialCheck,
+        sign_in: &SignIn,
+        lookup: Lookup,
+    ) -> Result<VerifiedUser> {
         let mut attempt = self
             .failures
             .begin(&sign_in.user, sign_in.address, Instant::now())
             .map_err(|retry_after| AccountError::TooManyAttempts { retry_after })?;
-        let checked = Box::pin(self.find_and_verify(check, sign_in, &mut attempt)).await;
+        let checked = Box::pin(self.find_and_verify(check, sign_in, lookup, &mut attempt)).await;
         // An error is not a wrong password.
         if !matches!(checked, Ok(None)) {
             attempt.succeeded();
@@ -233,25 +249,48 @@ impl AccountService {
     }
 
     /// Finds the account by its name or its mail address, and verifies the password. Returns `None` if either is wrong.
+    /// If the text is one account's name and another's address, the password must be that of exactly one of them.
     async fn find_and_verify(
         &self,
         check: &CredentialCheck,
         sign_in: &SignIn,
+        lookup: Lookup,
         attempt: &mut Attempt<'_>,
     ) -> Result<Option<VerifiedUser>> {
-        let (account, is_by_address) = match self.account_by_name(&sign_in.user).await? {
-            Some(account) => (Some(account), false),
-            None => (self.account_by_address(&sign_in.user).await?, true),
+        let named = self.account_by_name(&sign_in.user).await?;
+        let holder = match lookup {
+            Lookup::Name => None,
+            Lookup::NameOrAddress => self.account_by_address(&sign_in.user).await?,
         };
-        if account.as_ref().is_some_and(|account| !attempt.charge_account(account.user.id)) {
-            // This looks like a wrong password. Otherwise it would show that a name and an address belong together.
-            self.hasher.verify(sign_in.password.clone(), None).await?;
+        if named.is_none() && holder.is_none() {
+            return self.verify_password(check, sign_in, None).await;
+        }
+        let mut correct: Vec<(UserId, VerifiedUser)> = Vec::new();
+        for (account, is_by_address) in [(named, false), (holder, true)] {
+            let Some(account) = account else { continue };
+            let user = account.user.id;
+            let verified = if !attempt.charge_account(user) {
+                // This looks like a wrong password. Otherwise it would show that a name and an address belong together.
+                self.hasher.verify(sign_in.password.clone(), None).await?;
+                None
+            } else if is_by_address {
+                self.verify_by_address(check, sign_in, account).await?
+            } else {
+                self.verify_password(check, sign_in, Some(account)).await?
+            };
+            correct.extend(verified.map(|verified| (user, verified)));
+        }
+        // The directory may have found the same person twice.
+        correct.dedup_by_key(|(_, verified)| verified.user.id);
+        if correct.len() > 1 {
+            correct.retain(|(_, verified)| verified.user.enabled);
+        }
+        let Some((charged, verified)) = correct.pop() else { return Ok(None) };
+        if !correct.is_empty() {
             return Ok(None);
         }
-        match account {
-            Some(account) if is_by_address => self.verify_by_address(check, sign_in, account).await,
-            account => self.verify_password(check, sign_in, account).await,
-        }
+        attempt.refund_to(charged);
+        Ok(Some(verified))
     }
 
     async fn verify_by_address(

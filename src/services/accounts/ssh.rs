@@ -193,15 +193,16 @@ impl AccountService {
     }
 
     async fn find_ssh_key(&self, name: &str, fingerprint: TokenHash) -> Result<Option<(UserId, GrantRecord)>> {
-        let account = match self.account_by_name(name).await? {
-            None => self.account_by_address(name).await?,
-            named => named,
-        };
-        let Some(account) = account else { return Ok(None) };
-        let grant = self.grant(account.user.id, grant_id(&fingerprint)).await?.filter(|grant| {
-            is_ssh_key(grant) && grant.token == fingerprint && account.is_grant_valid(grant, self.latest_time())
-        });
-        Ok(grant.map(|grant| (account.user.id, grant)))
+        let accounts = [self.account_by_name(name).await?, self.account_by_address(name).await?];
+        for account in accounts.into_iter().flatten() {
+            let grant = self.grant(account.user.id, grant_id(&fingerprint)).await?.filter(|grant| {
+                is_ssh_key(grant) && grant.token == fingerprint && account.is_grant_valid(grant, self.latest_time())
+            });
+            if let Some(grant) = grant {
+                return Ok(Some((account.user.id, grant)));
+            }
+        }
+        Ok(None)
     }
 }
 

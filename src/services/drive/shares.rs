@@ -35,7 +35,6 @@ pub use link_access::LinkAccess;
 pub use link_access::LinkUpload;
 pub(crate) use link_token::ShareKey;
 pub use links::{LinkTerms, OwnedLink, OwnedLinkPage};
-pub(crate) use members::only_person;
 pub use members::{FolderMember, SharedRoot, SharedWithMe};
 pub use overview::{FoundMention, MentionPosition, PlacedEntry, StarPosition};
 

@@ -20,9 +20,10 @@ use onggi_cluster::metadata::tree::{self, CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
 use onggi_formats::reason::Reason;
 
-use crate::accounts::{address, user_name};
+use crate::accounts::address::Candidates;
+use crate::accounts::user_name;
 use crate::drive::actor::Actor;
-use crate::drive::shares::{ShareError, only_person};
+use crate::drive::shares::ShareError;
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
 use crate::mail::{MailService, Notice};
@@ -94,13 +95,13 @@ impl TransferService {
         }
         let typed = to.to_owned();
         let found = self.drive.metadata.read_system(move |view| {
-            let people = address::people_called(view, &typed)?;
-            let space = if people.is_empty() { user_name::find_space(view, &typed)? } else { None };
+            let people = Candidates::read(view, &typed)?;
+            let space = if people.all().next().is_none() { user_name::find_space(view, &typed)? } else { None };
             Ok((people, space))
         });
         let (people, space) = found.await?;
         let is_space = space.is_some();
-        let to = only_person(people)?.or(space);
+        let to = people.only().map_err(ShareError::Invalid)?.or(space);
         let to = to.filter(|to| to.enabled).ok_or(Error::Refused(Refusal::NoSuchUser))?;
         if to.id == source.principal.user {
             return Err(ShareError::Invalid(

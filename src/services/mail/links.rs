@@ -20,7 +20,7 @@ use onggi_observability::access;
 use onggi_tasks::spawn;
 use sha2::{Digest, Sha256};
 
-use crate::accounts::address::people_called;
+use crate::accounts::address::Candidates;
 use crate::accounts::factors::SecondStep;
 use crate::accounts::identity::NewUser;
 use crate::accounts::{AccountError, Caller, Result, check_password, user_name};
@@ -28,6 +28,8 @@ use crate::mail::{MailService, commit};
 use crate::{Error, Secret, fresh};
 
 const RANDOM_BYTES: usize = 32;
+/// The most accounts with one address that get a link for a forgotten password at once.
+const ACCOUNTS_PER_ADDRESS_MAX: usize = 5;
 
 pub struct Invitation {
     pub user: NewUser,
@@ -113,24 +115,32 @@ impl MailService {
         let permit = self.password_reset_permits.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
         let service = self.clone();
         spawn(async move {
-            match service.mail_password_link(name, client_address).await {
-                Ok(()) | Err(Error::Refused(_)) => {}
-                Err(error) => tracing::warn!(%error, "cannot store the mail for a forgotten password"),
+            if let Err(error) = service.mail_password_links(name, client_address).await {
+                tracing::warn!(%error, "cannot store the mail for a forgotten password");
             }
             drop(permit);
         });
         Ok(())
     }
 
-    async fn mail_password_link(&self, name: String, client_address: IpAddr) -> crate::Result<()> {
-        let found = self.metadata.read_system(move |view| match &people_called(view, &name)?[..] {
-            [user] => query::recipient(view, user.id),
-            _ => Ok(None),
+    /// Mails a link for each account that has this name or address. Each link goes to the address of its own account.
+    async fn mail_password_links(&self, typed: String, client_address: IpAddr) -> crate::Result<()> {
+        let found = self.metadata.read_system(move |view| {
+            let mut recipients: Vec<Recipient> = Vec::new();
+            for user in Candidates::read(view, &typed)?.all() {
+                recipients.extend(query::recipient(view, user.id)?.filter(|to| to.may_have_link(MailKind::Password)));
+            }
+            recipients.truncate(ACCOUNTS_PER_ADDRESS_MAX);
+            Ok(recipients)
         });
-        let Some(to) = found.await?.filter(|to| to.may_have_link(MailKind::Password)) else { return Ok(()) };
-        let Some(address) = to.contact.address.clone() else { return Ok(()) };
-        self.mail_link(&to, MailKind::Password, address).await?;
-        audit(&to.user.name, client_address, "ask for a link to set the password");
+        for to in found.await? {
+            let Some(address) = to.contact.address.clone() else { continue };
+            match self.mail_link(&to, MailKind::Password, address).await {
+                Ok(()) => audit(&to.user.name, client_address, "ask for a link to set the password"),
+                Err(Error::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use onggi_types::format::Level;
 
 use super::ShareService;
 use super::teams::{ShareNote, first_share};
-use crate::accounts::address;
+use crate::accounts::address::{self, Candidates};
 use crate::drive::actor::{Actor, Member};
 use crate::drive::departure::postponed;
 use crate::drive::entries::Entry;
@@ -74,7 +74,7 @@ impl ShareService {
     /// Adds a member, or changes the role of an existing one.
     pub async fn set_member(&self, actor: &Actor, at: At, user: &str, role: MemberRole) -> Result<FolderMember> {
         let entry = self.drive.entry(actor, at).await?.record;
-        let member = self.user(user).await?;
+        let member = self.person(actor, entry.id, user).await?;
         let owner = actor.principal.user;
         let folder = entry.id;
         if !entry.is_folder() {
@@ -129,7 +129,8 @@ impl ShareService {
 
     /// Removes a member. A user who is removed from a whole team space also loses what is shared with them inside it.
     pub async fn remove_member(&self, actor: &Actor, at: At, user: &str) -> Result<()> {
-        let (folder, member) = futures::try_join!(self.entry_id(actor, at), self.user(user))?;
+        let folder = self.entry_id(actor, at).await?;
+        let member = self.person(actor, folder, user).await?;
         if folder == EntryId::ROOT {
             // The shares inside are ended first, so that an interrupted removal can be repeated.
             Box::pin(self.remove_inside(actor, member.id)).await?;
@@ -333,22 +334,20 @@ impl ShareService {
         Ok(self.drive.entry(actor, at).await?.record.id)
     }
 
-    /// Finds a person by name or by mail address.
-    async fn user(&self, typed: &str) -> Result<UserRecord> {
+    /// Finds a person by name or by mail address. The name of a member of the entry always stands for that member, so
+    /// that whoever is listed can get another role or be removed.
+    async fn person(&self, actor: &Actor, entry: EntryId, typed: &str) -> Result<UserRecord> {
         let typed = typed.to_owned();
-        let people = self.metadata.read_system(move |view| address::people_called(view, &typed)).await?;
-        Ok(only_person(people)?.ok_or(Error::Refused(Refusal::NoSuchUser))?)
+        let candidates = self.metadata.read_system(move |view| Candidates::read(view, &typed)).await?;
+        if let Some(named) = &candidates.named
+            && !candidates.holders.is_empty()
+            && self.drive.members(actor, entry).await?.iter().any(|(member, _)| *member == named.id)
+        {
+            return Ok(named.clone());
+        }
+        let person = candidates.only().map_err(ShareError::Invalid)?;
+        Ok(person.ok_or(Error::Refused(Refusal::NoSuchUser))?)
     }
-}
-
-/// Returns the person whom a name or an address has found. Fails if an address has found several.
-pub(crate) fn only_person(mut people: Vec<UserRecord>) -> Result<Option<UserRecord>> {
-    if people.len() > 1 {
-        return Err(ShareError::Invalid(
-            Reason::AmbiguousMailAddress.message("several users have this mail address: use the user's name"),
-        ));
-    }
-    Ok(people.pop())
 }
 
 /// Returns the actor with the membership that admits them: that of `team`, or their own if it is `None`.
