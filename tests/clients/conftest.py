@@ -83,6 +83,12 @@ def drive_user(drive_server):
     return sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "ana")
 
 
+@pytest.fixture(scope="module", params=[False, True], ids=["drive", "space"])
+def in_a_space(request):
+    """Runs a test twice: in a user's own drive, and in a team space. `sign_up_in` makes the user."""
+    return request.param
+
+
 @pytest.fixture(scope="session")
 def dropbox_sdk(drive_user):
     """The Dropbox SDK. It reads its hosts when it is imported, so tests must import it only here."""

@@ -28,6 +28,8 @@ class Contract:
         named = {(parameter["in"], parameter["name"]) for parameter in operation.get("parameters", [])}
         unnamed = {("query", name) for name in request.get("params", {})} - named
         assert not unnamed, f"{method} {path}: {unnamed} are not described"
+        if self.user.root and ("query", "root") in named:
+            request["params"] = {"root": self.user.root} | request.get("params", {})
         url = self.user.url + re.sub(r"\{(\w+)\}", lambda name: str((into or {})[name[1]]), path)
         headers = request.pop("headers", {})
         if token:

@@ -24,8 +24,9 @@ class DriveUser:
     url: str
     token: str
     ca_file: Path
-    # The space in which the user works instead of their own drive.
+    # The root and the name of the space in which the user works instead of their own drive.
     root: str | None = None
+    space: str | None = None
 
     @property
     def host(self) -> str:
@@ -35,6 +36,21 @@ class DriveUser:
     def headers(self) -> dict[str, str]:
         return {"Authorization": f"Bearer {self.token}"}
 
+    @property
+    def owner(self) -> str:
+        """The name of the drive in which the user works."""
+        return self.space or self.name
+
+    @property
+    def in_option(self) -> list[str]:
+        """The option that takes `onggi drive` to the drive in which the user works."""
+        return ["--in", self.space] if self.space else []
+
+    def address(self, route: str) -> str:
+        """Returns the URL of a route of the drive's own API, in the drive in which the user works."""
+        root = f"{'&' if '?' in route else '?'}root={self.root}" if self.root else ""
+        return self.url + route + root
+
     def trust(self) -> ssl.SSLContext:
         return ssl.create_default_context(cafile=str(self.ca_file))
 
@@ -42,6 +58,13 @@ class DriveUser:
 def sign_up(binary: Path, server: Server, name: str) -> DriveUser:
     administer(binary, server, "user", "create", name, "--password-stdin", input=PASSWORD)
     return sign_in(server, name)
+
+
+def sign_up_in(in_a_space: bool, binary: Path, server: Server, name: str, role: str = "manager") -> DriveUser:
+    """Creates a user who works in their own drive, or else a user of another name who works in a new space."""
+    if not in_a_space:
+        return sign_up(binary, server, name)
+    return with_space(binary, server, sign_up(binary, server, f"in-{name}"), f"of-{name}", role)
 
 
 def sign_in(server: Server, name: str) -> DriveUser:
@@ -58,7 +81,8 @@ def with_space(binary: Path, server: Server, user: DriveUser, space: str, role: 
     administer(binary, server, "space", "add", space, user.name, "--role", role)
     request = urllib.request.Request(f"{user.url}/shared/list", data=b"{}", headers=user.headers)
     with urllib.request.urlopen(request, context=user.trust(), timeout=60) as answer:
-        return replace(user, root=next(one["root"] for one in json.load(answer)["folders"] if one["name"] == space))
+        root = next(one["root"] for one in json.load(answer)["folders"] if one["name"] == space)
+    return replace(user, root=root, space=space)
 
 
 def endpoint_of(binary: Path, server: Server, name: str) -> Endpoint:

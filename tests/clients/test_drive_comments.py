@@ -10,14 +10,25 @@ import pytest
 import requests
 
 from contract import Contract
-from drive_user import PASSWORD, administer, sign_up
+from drive_user import PASSWORD, administer, sign_up, with_space
+from server import Server
 from test_mail import ORIGIN, Office
 
 
 @pytest.fixture(scope="module")
-def people(drive_server):
-    """An owner, a viewer and a stranger."""
-    users = [sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, name) for name in ("kim.o", "kim.v", "kim.s")]
+def server(tmp_path_factory, in_a_space):
+    """A server for each kind of drive, so that the people have the same names in both."""
+    started = Server.start(Path(os.environ["ONGGI_BIN"]), tmp_path_factory.mktemp("comments"), tls=True)
+    yield started
+    started.stop()
+
+
+@pytest.fixture(scope="module")
+def people(server, in_a_space):
+    """An owner or the manager of a space, a viewer of what they share, and a stranger."""
+    users = [sign_up(Path(os.environ["ONGGI_BIN"]), server, name) for name in ("kim.o", "kim.v", "kim.s")]
+    if in_a_space:
+        users[0] = with_space(Path(os.environ["ONGGI_BIN"]), server, users[0], "talks")
     document = requests.get(f"{users[0].url}/docs/openapi.json", verify=str(users[0].ca_file), timeout=60).json()
     return [Contract(document, user) for user in users]
 
@@ -77,7 +88,7 @@ def test_a_conversation(people):
     owner.covers("comments")
 
 
-def test_only_who_sees_the_file_now(people, drive_server):
+def test_only_who_sees_the_file_now(people, server):
     owner, viewer, stranger = people
     inside, outside = store(owner, "/open/a.txt"), store(owner, "/closed/b.txt")
     root = share(owner, viewer, "/open")
@@ -96,9 +107,9 @@ def test_only_who_sees_the_file_now(people, drive_server):
     assert ask(owner, "add", id=inside, text="@kim.v").json()["not_notified"] == ["kim.v"]
     assert [one["text"] for one in ask(owner, "list", id=inside).json()["comments"]] == ["mine", "@kim.v"]
 
-    leaver = Contract(owner.document, sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "leaver"))
+    leaver = Contract(owner.document, sign_up(Path(os.environ["ONGGI_BIN"]), server, "leaver"))
     ask(leaver, "add", share(owner, leaver, "/closed/b.txt"), path="/b.txt", text="bye")
-    administer(Path(os.environ["ONGGI_BIN"]), drive_server, "user", "delete", "leaver")
+    administer(Path(os.environ["ONGGI_BIN"]), server, "user", "delete", "leaver")
     assert [one["author"] for one in ask(owner, "list", id=outside).json()["comments"]] == ["kim.o", None]
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from drive_user import sign_up
+from drive_user import sign_up, sign_up_in
 
 BLOCK = 4 << 20
 
@@ -24,11 +24,20 @@ def sdk(dropbox_sdk):
     return dropbox_sdk
 
 
+@pytest.fixture(scope="module")
+def user(drive_server, in_a_space):
+    return sign_up_in(in_a_space, Path(os.environ["ONGGI_BIN"]), drive_server, "dora")
+
+
 @pytest.fixture
-def client(sdk, drive_user, monkeypatch):
+def client(sdk, user, monkeypatch):
     # requests prefers this variable to `ca_certs`.
-    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(drive_user.ca_file))
-    return sdk.Dropbox(oauth2_access_token=drive_user.token, ca_certs=str(drive_user.ca_file))
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(user.ca_file))
+    own = sdk.Dropbox(oauth2_access_token=user.token, ca_certs=str(user.ca_file))
+    if not user.space:
+        return own
+    (space,) = own.sharing_list_folders().entries
+    return own.with_path_root(sdk.common.PathRoot.namespace_id(space.shared_folder_id))
 
 
 def content_hash(data: bytes) -> str:
@@ -36,16 +45,16 @@ def content_hash(data: bytes) -> str:
     return hashlib.sha256(b"".join(blocks)).hexdigest()
 
 
-def test_who_is_signed_in(sdk, client, drive_user):
+def test_who_is_signed_in(sdk, client, user):
     account = client.users_get_current_account()
-    assert account.name.display_name == "ana"
+    assert account.name.display_name == user.name
     assert client.users_get_space_usage().used >= 0
     assert client.check_user("hello").result == "hello"
     assert client.users_get_account(account.account_id).name == account.name
     with pytest.raises(sdk.exceptions.ApiError) as unknown:
         client.users_get_account(account.account_id[:-1] + "x")
     assert unknown.value.error.is_no_account()
-    stranger = sdk.Dropbox(oauth2_access_token="ona_nobody", ca_certs=str(drive_user.ca_file))
+    stranger = sdk.Dropbox(oauth2_access_token="ona_nobody", ca_certs=str(user.ca_file))
     with pytest.raises(sdk.exceptions.AuthError):
         stranger.users_get_current_account()
 
@@ -255,32 +264,32 @@ def test_batches(sdk, client):
     assert sorted(entry.path_display for entry in left) == ["/batch/a", "/batch/b", "/batch/b/1.txt"]
 
 
-def test_temporary_links(sdk, client, drive_user):
+def test_temporary_links(sdk, client, user):
     client.files_upload(b"for a moment", "/temporary.txt", mode=sdk.files.WriteMode.overwrite)
     given = client.files_get_temporary_link("/temporary.txt")
     assert given.metadata.name == "temporary.txt"
     client.files_upload(b"later", "/temporary.txt", mode=sdk.files.WriteMode.overwrite)
-    assert read(given.link, drive_user) == b"for a moment"
+    assert read(given.link, user) == b"for a moment"
     with pytest.raises(urllib.error.HTTPError) as refused:
-        read(given.link[:-1] + ("A" if given.link[-1] != "A" else "B"), drive_user)
+        read(given.link[:-1] + ("A" if given.link[-1] != "A" else "B"), user)
     assert refused.value.code == 404
     with pytest.raises(sdk.exceptions.ApiError) as missing:
         client.files_get_temporary_link("/no.txt")
     assert missing.value.error.get_path().is_not_found()
 
 
-def test_shared_links(sdk, client, drive_user):
+def test_shared_links(sdk, client, user):
     client.files_upload(b"for everybody", "/shared.txt", mode=sdk.files.WriteMode.overwrite)
     made = client.sharing_create_shared_link_with_settings("/shared.txt")
     assert (made.name, made.link_permissions.resolved_visibility.is_public()) == ("shared.txt", True)
-    assert read(f"{made.url}/download", drive_user) == b"for everybody"
+    assert read(f"{made.url}/download", user) == b"for everybody"
     assert [link.url for link in client.sharing_list_shared_links("/shared.txt").links] == [made.url]
     until = datetime.datetime.now(datetime.UTC).replace(microsecond=0, tzinfo=None) + datetime.timedelta(days=1)
     settings = sdk.sharing.SharedLinkSettings(link_password="clay", expires=until)
     changed = client.sharing_modify_shared_link_settings(made.url, settings)
     assert (changed.expires, changed.link_permissions.require_password) == (until, True)
     with pytest.raises(urllib.error.HTTPError) as locked:
-        read(f"{made.url}/download", drive_user)
+        read(f"{made.url}/download", user)
     assert locked.value.code == 401
     opened = client.sharing_modify_shared_link_settings(made.url, sdk.sharing.SharedLinkSettings(require_password=False))
     assert opened.link_permissions.require_password is False
@@ -355,8 +364,8 @@ def test_links_that_lead_to_a_file(sdk, client):
     assert [link.url for link in direct] == links[:1]
 
 
-def read(url: str, drive_user) -> bytes:
+def read(url: str, user) -> bytes:
     """Downloads a URL without credentials."""
-    context = ssl.create_default_context(cafile=str(drive_user.ca_file))
+    context = ssl.create_default_context(cafile=str(user.ca_file))
     with urllib.request.urlopen(url, context=context, timeout=60) as answer:
         return answer.read()

@@ -2,9 +2,11 @@
 discovery document.
 """
 
+import functools
 import io
 import os
 import time
+from pathlib import Path
 
 import httplib2
 import pytest
@@ -21,29 +23,52 @@ from googleapiclient.discovery import build_from_document
 from googleapiclient.errors import HttpError
 from googleapiclient.http import MediaIoBaseDownload, MediaIoBaseUpload
 
+from drive_user import sign_up_in
+
 CHUNK = 256 * 1024
 FOLDER = "application/vnd.google-apps.folder"
 
 
+@pytest.fixture(scope="module")
+def user(drive_server, in_a_space):
+    return sign_up_in(in_a_space, Path(os.environ["ONGGI_BIN"]), drive_server, "gina")
+
+
 @pytest.fixture
-def session(drive_user, monkeypatch):
-    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(drive_user.ca_file))
+def session(user, monkeypatch):
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(user.ca_file))
     session = requests.Session()
-    session.headers.update(drive_user.headers)
+    session.headers.update(user.headers)
     return session
 
 
-@pytest.fixture
-def drive(drive_user, session):
-    document = session.get(f"{drive_user.url}/discovery/v1/apis/drive/v3/rest", timeout=60).json()
-    http = httplib2.Http(ca_certs=str(drive_user.ca_file))
+def client_of(user):
+    http = httplib2.Http(ca_certs=str(user.ca_file))
     # As googleapiclient.http.build_http does: 308 is an answer of resumable uploads, not a redirect.
     http.redirect_codes = http.redirect_codes - {308}
-    return build_from_document(document, http=AuthorizedHttp(Credentials(drive_user.token), http=http))
+    _, document = http.request(f"{user.url}/discovery/v1/apis/drive/v3/rest")
+    return build_from_document(document.decode(), http=AuthorizedHttp(Credentials(user.token), http=http))
 
 
-def resumable(drive_user, session, stream, path, checksum=None, **more):
-    upload = ResumableUpload(f"{drive_user.url}/files/upload?uploadType=resumable", CHUNK, checksum=checksum)
+@pytest.fixture
+def drive(user):
+    """In a space, the client names the shared drive wherever no file's ID does."""
+    client = client_of(user)
+    if not user.space:
+        return client
+    (space,) = client.drives().list().execute()["drives"]
+    files, changes = client.files(), client.changes()
+    create, shared = files.create, {"driveId": space["id"], "supportsAllDrives": True}
+    files.create = lambda body, **more: create(body={"parents": [space["id"]]} | body, supportsAllDrives=True, **more)
+    files.list = functools.partial(files.list, corpora="drive", includeItemsFromAllDrives=True, **shared)
+    changes.list = functools.partial(changes.list, includeItemsFromAllDrives=True, **shared)
+    changes.getStartPageToken = functools.partial(changes.getStartPageToken, **shared)
+    client.files, client.changes = lambda: files, lambda: changes
+    return client
+
+
+def resumable(user, session, stream, path, checksum=None, **more):
+    upload = ResumableUpload(user.address("/files/upload?uploadType=resumable"), CHUNK, checksum=checksum)
     upload.initiate(session, stream, {"path": path}, "application/x-test", **more)
     while not upload.finished:
         answer = upload.transmit_next_chunk(session)
@@ -51,29 +76,29 @@ def resumable(drive_user, session, stream, path, checksum=None, **more):
 
 
 @pytest.mark.parametrize("checksum", ["md5", "crc32c", None])
-def test_resumable_media_compares_what_was_stored(drive_user, session, checksum):
+def test_resumable_media_compares_what_was_stored(user, session, checksum):
     data = os.urandom(1_000_000)
-    made = resumable(drive_user, session, io.BytesIO(data), f"/media/{checksum}.bin", checksum)
+    made = resumable(user, session, io.BytesIO(data), f"/media/{checksum}.bin", checksum)
     assert (made["size"], made["mimeType"]) == (len(data), "application/x-test")
     stored = io.BytesIO()
-    download = ChunkedDownload(f"{drive_user.url}/files/download?path={made['path']}", 300_000, stored)
+    download = ChunkedDownload(user.address(f"/files/download?path={made['path']}"), 300_000, stored)
     while not download.finished:
         download.consume_next_chunk(session)
     assert stored.getvalue() == data
 
 
 @pytest.mark.parametrize("size", [0, 1, CHUNK, 2 * CHUNK, 2 * CHUNK + 1])
-def test_a_stream_whose_length_nobody_knows(drive_user, session, size):
+def test_a_stream_whose_length_nobody_knows(user, session, size):
     data = os.urandom(size)
-    made = resumable(drive_user, session, io.BytesIO(data), f"/streams/{size}.bin", stream_final=False)
+    made = resumable(user, session, io.BytesIO(data), f"/streams/{size}.bin", stream_final=False)
     assert made["size"] == size
 
 
-def test_in_one_request(drive_user, session):
-    upload = MultipartUpload(f"{drive_user.url}/files/upload?uploadType=multipart")
+def test_in_one_request(user, session):
+    upload = MultipartUpload(user.address("/files/upload?uploadType=multipart"))
     made = upload.transmit(session, b"two parts", {"path": "/one/multipart.txt"}, "text/plain").json()
     assert (made["path"], made["size"]) == ("/one/multipart.txt", 9)
-    upload = SimpleUpload(f"{drive_user.url}/files/upload?uploadType=media&path=/one/simple.txt")
+    upload = SimpleUpload(user.address("/files/upload?uploadType=media&path=/one/simple.txt"))
     assert upload.transmit(session, b"simple", "text/plain").json()["path"] == "/one/simple.txt"
 
 
@@ -113,9 +138,9 @@ def test_new_contents_and_a_new_name_are_one_update(drive, in_pieces):
     assert [file["name"] for file in listed] == ["b.txt", "c.txt"]
 
 
-def test_a_file_that_is_moved_while_its_new_contents_come(drive, drive_user, session):
+def test_a_file_that_is_moved_while_its_new_contents_come(drive, user, session):
     made = drive.files().create(body={"path": "/Moving/moving.txt"}, media_body=text("old")).execute()
-    begin = f"{drive_user.url}/upload/drive/v3/files/{made['id']}?uploadType=resumable"
+    begin = f"{user.url}/upload/drive/v3/files/{made['id']}?uploadType=resumable"
     address = session.patch(begin, json={}, timeout=60).headers["Location"]
     drive.files().update(fileId=made["id"], body={"path": "/Moved/b.txt"}).execute()
     for _ in range(2):
@@ -125,7 +150,7 @@ def test_a_file_that_is_moved_while_its_new_contents_come(drive, drive_user, ses
     assert drive.files().list(q="name = 'moving.txt'").execute()["files"] == []
 
 
-def test_a_file_that_is_moved_while_new_contents_come_in_one_request(drive, drive_user, session):
+def test_a_file_that_is_moved_while_new_contents_come_in_one_request(drive, user, session):
     made = drive.files().create(body={"path": "/Streamed/a.txt"}, media_body=text("old")).execute()
     other = []
 
@@ -137,7 +162,7 @@ def test_a_file_that_is_moved_while_new_contents_come_in_one_request(drive, driv
         other.append(drive.files().create(body={"path": "/Streamed/a.txt"}, media_body=text("other")).execute()["id"])
         yield b"ew"
 
-    address = f"{drive_user.url}/upload/drive/v3/files/{made['id']}?uploadType=media"
+    address = f"{user.url}/upload/drive/v3/files/{made['id']}?uploadType=media"
     updated = session.patch(address, data=contents(), timeout=60).json()
     assert (updated["id"], updated["path"]) == (made["id"], "/Streamed on/b.txt")
     assert read(drive.files().get_media(fileId=made["id"])) == b"new"
@@ -145,10 +170,10 @@ def test_a_file_that_is_moved_while_new_contents_come_in_one_request(drive, driv
 
 
 @pytest.mark.parametrize("is_taken", [False, True])
-def test_a_file_that_is_deleted_while_its_new_contents_come(drive, drive_user, session, is_taken):
+def test_a_file_that_is_deleted_while_its_new_contents_come(drive, user, session, is_taken):
     path = f"/Deleted {is_taken}/a.txt"
     made = drive.files().create(body={"path": path}, media_body=text("old")).execute()
-    begin = f"{drive_user.url}/upload/drive/v3/files/{made['id']}?uploadType=resumable"
+    begin = f"{user.url}/upload/drive/v3/files/{made['id']}?uploadType=resumable"
     address = session.patch(begin, json={}, timeout=60).headers["Location"]
     drive.files().delete(fileId=made["id"]).execute()
     if is_taken:
@@ -163,9 +188,9 @@ def test_a_file_that_is_deleted_while_its_new_contents_come(drive, drive_user, s
         assert len(drive.revisions().list(fileId=made["id"]).execute()["revisions"]) == 2
 
 
-def test_who_asks_again_for_the_end_does_not_undo_a_later_move(drive, drive_user, session):
+def test_who_asks_again_for_the_end_does_not_undo_a_later_move(drive, user, session):
     made = drive.files().create(body={"path": "/Again/a.txt"}, media_body=text("old")).execute()
-    begin = f"{drive_user.url}/upload/drive/v3/files/{made['id']}?uploadType=resumable"
+    begin = f"{user.url}/upload/drive/v3/files/{made['id']}?uploadType=resumable"
     address = session.patch(begin, json={"name": "b.txt"}, timeout=60).headers["Location"]
     assert session.put(address, data=b"new", timeout=60).json()["path"] == "/Again/b.txt"
     drive.files().update(fileId=made["id"], body={"name": "c.txt"}).execute()
@@ -212,9 +237,10 @@ def test_the_drive_client_lists_the_trash_and_takes_out_of_it(drive):
     assert [file["id"] for file in left] == [made[2], made[1]]
 
 
-def test_the_drive_client_follows_changes(drive, drive_user, session):
-    def folder(name, parent="root"):
-        return drive.files().create(body={"name": name, "parents": [parent], "mimeType": FOLDER}).execute()["id"]
+def test_the_drive_client_follows_changes(drive, user, session):
+    def folder(name, parent=None):
+        body = {"name": name, "mimeType": FOLDER} | ({"parents": [parent]} if parent else {})
+        return drive.files().create(body=body).execute()["id"]
 
     top = folder("Followed")
     moved, old = (drive.files().create(body={"name": n, "parents": [top]}).execute()["id"] for n in ["a.txt", "old.txt"])
@@ -238,9 +264,9 @@ def test_the_drive_client_follows_changes(drive, drive_user, session):
 
     lost = drive.files().list(q="name = 'old.txt' and trashed = true").execute()["files"]
     assert [file["id"] for file in lost] == [old]
-    trash = session.post(f"{drive_user.url}/files/list_trash", json={}, timeout=60).json()["items"]
+    trash = session.post(user.address("/files/list_trash"), json={}, timeout=60).json()["items"]
     number = next(item["trashed"] for item in trash if item["path"] == "/Followed/old.txt")
-    session.post(f"{drive_user.url}/files/purge", json={"trashed": number}, timeout=60).raise_for_status()
+    session.post(user.address("/files/purge"), json={"trashed": number}, timeout=60).raise_for_status()
     assert follow(drive, token)[0] == {}, "what was in the trash is told once"
     drive.files().update(fileId=made, body={"name": "newer.txt"}).execute()
     assert [change["file"]["name"] for change in follow(drive, token)[0].values()] == ["newer.txt"]
@@ -305,7 +331,7 @@ def test_what_a_drive_cannot_keep_is_refused(drive):
     assert (thrown["name"], thrown["trashed"]) == ("thrown.txt", True)
 
 
-def test_files_in_the_order_that_is_asked_for(drive, drive_user, session):
+def test_files_in_the_order_that_is_asked_for(drive, user, session):
     folder = drive.files().create(body={"name": "Ordered", "mimeType": FOLDER}).execute()["id"]
     for day, name in enumerate(["b.txt", "c.txt", "a.txt"], start=1):
         body = {"name": name, "parents": [folder], "modifiedTime": f"2020-01-0{day}T00:00:00Z"}
@@ -325,12 +351,12 @@ def test_files_in_the_order_that_is_asked_for(drive, drive_user, session):
     assert listed("quotaBytesUsed desc") == ["a.txt", "c.txt", "b.txt", "d"]
     # Sent without the client, which refuses parameters that our discovery document does not have.
     for more, status in [("orderBy=starred", 400), ("spaces=appDataFolder", 501), ("corpora=domain", 501), ("colour=red", 400)]:
-        assert session.get(f"{drive_user.url}/drive/v3/files?{more}", timeout=60).status_code == status, more
+        assert session.get(f"{user.url}/drive/v3/files?{more}", timeout=60).status_code == status, more
 
 
-def test_what_is_not_there_is_said(drive_user, session):
-    for path in ["about?fields=user", "files/root/permissions", "drives"]:
-        answer = session.get(f"{drive_user.url}/drive/v3/{path}", timeout=60)
+def test_what_is_not_there_is_said(user, session):
+    for path in ["about?fields=user", "files/root/permissions", "teamdrives"]:
+        answer = session.get(f"{user.url}/drive/v3/{path}", timeout=60)
         assert (answer.status_code, answer.json()["error"]["errors"][0]["reason"]) == (501, "notImplemented"), path
 
 

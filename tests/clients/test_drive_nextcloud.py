@@ -79,9 +79,17 @@ def write(file, data, time):
 
 
 @pytest.mark.parametrize("program", CLIENTS)
-def test_two_clients_follow_each_other(drive_server, program, tmp_path):
-    dav = Dav(drive_server, f"two-of-{program}")
-    first, second, sync = tmp_path / "first", tmp_path / "second", SyncClient(program, dav, tmp_path).sync
+def test_two_clients_follow_each_other(drive_server, program, tmp_path, in_a_space):
+    dav = Dav(drive_server, f"{'in' if in_a_space else 'two'}-of-{program}")
+    if in_a_space:
+        dav.enter_space("editor")
+    client = SyncClient(program, dav, tmp_path)
+    synced = {tmp_path / f"{name}{dav.top}": tmp_path / name for name in ("first", "second")}
+    first, second = synced
+
+    def sync(folder):
+        return client.sync(synced[folder])
+
     for folder in (first / "a/empty", second):
         folder.mkdir(parents=True)
     for name, data in {"a/옹기 100% #&+.txt": b"jar", "nothing": b"", "large": payload(4 * MIB), "gone": b"x", "both": b"old"}.items():
@@ -184,6 +192,7 @@ def listed(dav, url):
     return {dav.server.web + row[0].text: {one.tag.partition("}")[2]: one.text for one in row[1][0]} for row in rows}
 
 
+@also_in_a_space()
 def test_an_app_continues_numbered_chunks(dav):
     transfer, target = f"{dav.server.web}/remote.php/dav/uploads/{dav.user.name}/t", {"Destination": f"{dav.url}/file"}
     steps = [("MKCOL", "", None), ("PUT", "/000001", b"one"), ("PUT", "/000002", b", two"), ("MKCOL", "", None)]
@@ -195,6 +204,7 @@ def test_an_app_continues_numbered_chunks(dav):
     assert dav.status("MKCOL", transfer, **target) == 201 and listed(dav, transfer) == {}
 
 
+@also_in_a_space("manager")
 def test_the_trash_bin(dav):
     bin = f"{dav.server.web}/remote.php/dav/trashbin/{dav.user.name}"
     for path, data in [("/f/a & b.txt", b"first"), ("/f/other", b"other"), ("/g/inside", b"inside")]:
@@ -202,16 +212,19 @@ def test_the_trash_bin(dav):
     assert [dav.status("DELETE", path) for path in ("/f/a & b.txt", "/f/other", "/g")] == [204] * 3
     items = listed(dav, f"{bin}/trash")
     shown = [(item["trashbin-filename"], item["trashbin-original-location"], item["size"]) for item in items.values()]
-    assert shown == [("g", "g", "6"), ("other", "f/other", "5"), ("a & b.txt", "f/a & b.txt", "5")]
+    top = f"{dav.top}/".lstrip("/")
+    assert shown == [("g", f"{top}g", "6"), ("other", f"{top}f/other", "5"), ("a & b.txt", f"{top}f/a & b.txt", "5")]
     folder, other, file = items
     assert abs(int(items[file]["trashbin-deletion-time"]) - time.time()) < 600
     assert dav.ask("GET", file).content == b"first"
     assert [dav.status("MOVE", file, Destination=to) for to in (f"{dav.url}/elsewhere", f"{bin}/restore/a", f"{bin}/restore/a")] == [403, 201, 404]
     assert dav.drive.get("/f/a & b.txt") == b"first"
     assert [dav.status("DELETE", other), dav.status("DELETE", other), list(listed(dav, f"{bin}/trash"))] == [204, 404, [folder]]
-    assert dav.status("DELETE", f"{bin}/trash") == 204 and dav.drive.call("list_trash")["items"] == []
+    assert dav.status("DELETE", f"{bin}/trash") == 204
+    assert len(dav.drive.call("list_trash")["items"]) == (1 if dav.top else 0), "emptying it leaves the items of spaces"
 
 
+@also_in_a_space("manager")
 def test_a_deleted_folder_is_opened(dav):
     names = [f"{number:03} & co" for number in range(101)]
     for name in names:
@@ -221,7 +234,7 @@ def test_a_deleted_folder_is_opened(dav):
     (folder,) = listed(dav, f"{dav.server.web}/remote.php/dav/trashbin/{dav.user.name}/trash")
     (sub,) = listed(dav, folder)
     files = listed(dav, sub)
-    assert [file["trashbin-original-location"] for file in files.values()] == [f"g/sub/{name}" for name in names]
+    assert [file["trashbin-original-location"] for file in files.values()] == [f"{dav.top}/g/sub/{name}".lstrip("/") for name in names]
     first = next(iter(files))
     assert (dav.ask("GET", first).content, dav.status("GET", f"{first}x"), dav.status("GET", f"{first}/x")) == (names[0].encode(), 404, 404)
     assert (dav.status("DELETE", first), len(listed(dav, sub))) == (501, len(names))
@@ -245,6 +258,7 @@ def test_versions(dav):
     assert [version["getcontentlength"] for version in listed(dav, f"{base}/versions/{number}").values()] == ["1", "3", "1"]
 
 
+@also_in_a_space("manager")
 def test_links(dav):
     shares, visitor = f"{dav.server.web}/ocs/v2.php/apps/files_sharing/api/v1/shares", browser(dav.user)
     dav.drive.put("/f/a.txt", b"shared")
@@ -253,13 +267,13 @@ def test_links(dav):
         answer = dav.ask(method, shares + rest, fields, OCS_APIRequest="true", Accept="application/json")
         return answer.json()["ocs"]["data"] if answer.ok else answer.status_code
 
-    assert dav.status("POST", shares, {"path": "/f", "shareType": 3}) == 403, "a form of another site makes no link"
-    assert [call("POST", path="/f", shareType=4, shareWith="a@example.com"), call("POST", path="/none", shareType=3)] == [501, 404]
-    assert call("POST", path="/f", shareType=1, shareWith="no team") == 404
-    link = call("POST", path="/f/a.txt", shareType=3, expireDate="2099-01-02")
+    assert dav.status("POST", shares, {"path": f"{dav.top}/f", "shareType": 3}) == 403, "a form of another site makes no link"
+    assert [call("POST", path=f"{dav.top}/f", shareType=4, shareWith="a@example.com"), call("POST", path=f"{dav.top}/none", shareType=3)] == [501, 404]
+    assert call("POST", path=f"{dav.top}/f", shareType=1, shareWith="no team") == 404
+    link = call("POST", path=f"{dav.top}/f/a.txt", shareType=3, expireDate="2099-01-02")
     assert (link["expiration"], link["permissions"], int(link["id"]) < 1 << 31) == ("2099-01-02 00:00:00", 1, True)
     assert visitor.get(f"{link['url']}/download").content == b"shared"
-    assert [call("GET", query) for query in ("?path=/f/a.txt", "?path=/f&subfiles=true", "?path=/f", "?shared_with_me=true")] == [[link], [link], [], []]
+    assert [call("GET", query) for query in (f"?path={dav.top}/f/a.txt", f"?path={dav.top}/f&subfiles=true", f"?path={dav.top}/f", "?shared_with_me=true")] == [[link], [link], [], []]
     assert ElementTree.fromstring(dav.ask("GET", f"{shares}/{link['id']}").content).findtext("data/element/url") == link["url"]
     asked = '<propfind xmlns="DAV:"><prop><share-types xmlns="http://owncloud.org/ns"/></prop></propfind>'
     assert dav.ask("PROPFIND", "/f", asked, Depth="1").text.count("<oc:share-type>3<") == 1
@@ -271,8 +285,9 @@ def test_links(dav):
     assert [call("DELETE", one), call("DELETE", one), visitor.get(f"{link['url']}/download").status_code] == [[], 404, 404]
 
 
+@also_in_a_space("manager")
 def test_people(dav):
-    api, other = f"{dav.server.web}/ocs/v2.php/apps/files_sharing/api/v1", Dav(dav.server, "people-friend")
+    api, other = f"{dav.server.web}/ocs/v2.php/apps/files_sharing/api/v1", Dav(dav.server, f"friend-{dav.user.name}")
     dav.drive.put("/f/a.txt", b"shared")
 
     def call(method, rest="/shares", **fields):
@@ -287,14 +302,14 @@ def test_people(dav):
     found = [{"label": name, "value": {"shareType": 0, "shareWith": name}}]
     assert call("GET", f"/sharees?search={name[:-2]}&itemType=file&page=1")["users"] == found
     assert call("GET", f"/sharees?search={name}")["exact"]["users"] == found
-    asked = {"path": "/f", "shareType": 0, "shareWith": name}
+    asked = {"path": f"{dav.top}/f", "shareType": 0, "shareWith": name}
     refused = ({"shareWith": "nobody"}, {"expireDate": "2099-01-02"}, {"permissions": 7})
     assert ([call("POST", **asked | more) for more in refused], roles()) == ([404, 501, 501], [])
 
-    folder, file = call("POST", **asked), call("POST", **asked | {"path": "/f/a.txt", "permissions": 19})
+    folder, file = call("POST", **asked), call("POST", **asked | {"path": f"{dav.top}/f/a.txt", "permissions": 19})
     assert (folder["share_with"], folder["permissions"], file["permissions"]) == (name, 1, 3)
     assert roles() == [("f", "viewer"), ("a.txt", "editor")]
-    queries = ("?path=/f", "?path=/f&subfiles=true", "", f"/{file['id']}")
+    queries = (f"?path={dav.top}/f", f"?path={dav.top}/f&subfiles=true", "", f"/{file['id']}")
     assert [call("GET", f"/shares{query}") for query in queries] == [[folder], [file], [folder, file], [file]]
     wanted = '<propfind xmlns="DAV:"><prop><share-types xmlns="http://owncloud.org/ns"/></prop></propfind>'
     assert dav.ask("PROPFIND", "/f", wanted, Depth="1").text.count("<oc:share-type>0<") == 2

@@ -16,7 +16,7 @@ import requests
 from openapi_spec_validator import validate
 
 from contract import Contract
-from drive_user import PASSWORD, administer, sign_up, with_space
+from drive_user import PASSWORD, administer, sign_up, sign_up_in, with_space
 from payload import MIB, payload
 from test_single_sign_on import Company
 
@@ -37,6 +37,17 @@ def document(user):
 @pytest.fixture
 def api(document, user):
     return Contract(document, user)
+
+
+@pytest.fixture(scope="module")
+def worker(drive_server, in_a_space):
+    return sign_up_in(in_a_space, Path(os.environ["ONGGI_BIN"]), drive_server, "cleo")
+
+
+@pytest.fixture
+def drive(document, worker):
+    """Like `api`, for the operations on one drive. In a space, it sends `root` with each that takes it."""
+    return Contract(document, worker)
 
 
 def test_the_document_is_sound(document):
@@ -193,234 +204,235 @@ def test_buckets(api):
     api.covers("buckets")
 
 
-def test_uploads(api):
+def test_uploads(drive):
     upload, session = "/files/upload", "/files/upload/{session}"
-    stored = api.ask("post", upload, params={"uploadType": "media", "path": "/up/a.txt"}, data=b"a").json()
+    stored = drive.ask("post", upload, params={"uploadType": "media", "path": "/up/a.txt"}, data=b"a").json()
     assert stored["path"] == "/up/a.txt" and stored["size"] == 1
-    refused = api.ask("post", upload, params={"uploadType": "media", "path": "/up/a.txt"}, data=b"b")
+    refused = drive.ask("post", upload, params={"uploadType": "media", "path": "/up/a.txt"}, data=b"b")
     assert refused.status_code == 409 and refused.json()["error"]["what"] == "file"
     stale = {"path": "/up/a.txt", "mode": "update", "rev": "1"}
-    assert "head_rev" in api.ask("post", upload, params=stale, data=b"b").json()["error"]
+    assert "head_rev" in drive.ask("post", upload, params=stale, data=b"b").json()["error"]
 
     begin = {"path": "/up/b.bin", "mode": "add", "client_modified": "2026-11-22T20:00:00Z"}
-    begun = api.ask("post", upload, params={"uploadType": "resumable"}, json=begin)
+    begun = drive.ask("post", upload, params={"uploadType": "resumable"}, json=begin)
     into = {"session": begun.headers["Location"].rsplit("/", 1)[1]}
     data = payload(MIB)
-    first = api.ask("put", session, into=into, headers={"Content-Range": f"bytes 0-99/{MIB}"}, data=data[:100])
+    first = drive.ask("put", session, into=into, headers={"Content-Range": f"bytes 0-99/{MIB}"}, data=data[:100])
     assert first.status_code == 308 and first.headers["Range"] == "bytes=0-99"
-    assert api.ask("get", session, into=into).json()["received"] == 100
-    gap = api.ask("put", session, into=into, headers={"Content-Range": f"bytes 200-299/{MIB}"}, data=data[200:300])
+    assert drive.ask("get", session, into=into).json()["received"] == 100
+    gap = drive.ask("put", session, into=into, headers={"Content-Range": f"bytes 200-299/{MIB}"}, data=data[200:300])
     assert gap.json()["error"]["expected_offset"] == 100
-    last = api.ask("put", session, into=into, headers={"Content-Range": f"bytes 100-{MIB - 1}/{MIB}"}, data=data[100:])
+    last = drive.ask("put", session, into=into, headers={"Content-Range": f"bytes 100-{MIB - 1}/{MIB}"}, data=data[100:])
     assert last.json()["size"] == MIB
-    assert api.ask("get", session, into=into).json()["entry"]["path"] == "/up/b.bin"
+    assert drive.ask("get", session, into=into).json()["entry"]["path"] == "/up/b.bin"
     stored = {"path": "/up/b.bin", "rev": last.json()["rev"]}
-    begun = api.ask("post", upload, params={"uploadType": "resumable"}, json=begin | {"path": "/up/copy.bin"})
+    begun = drive.ask("post", upload, params={"uploadType": "resumable"}, json=begin | {"path": "/up/copy.bin"})
     into = {"session": begun.headers["Location"].rsplit("/", 1)[1]}
-    copied = api.ask("post", session + "/copy", into=into, json=stored | {"first": 100, "bytes": 50, "at": 0})
+    copied = drive.ask("post", session + "/copy", into=into, json=stored | {"first": 100, "bytes": 50, "at": 0})
     assert copied.status_code == 308 and copied.headers["Range"] == "bytes=0-49"
-    behind = api.ask("post", session + "/copy", into=into, json=stored | {"first": MIB, "bytes": 1, "at": 50})
+    behind = drive.ask("post", session + "/copy", into=into, json=stored | {"first": MIB, "bytes": 1, "at": 50})
     assert behind.status_code == 416
-    given_up = api.ask("post", upload, params={"uploadType": "resumable"}, json=begin)
-    api.ask("delete", session, into={"session": given_up.headers["Location"].rsplit("/", 1)[1]})
+    given_up = drive.ask("post", upload, params={"uploadType": "resumable"}, json=begin)
+    drive.ask("delete", session, into={"session": given_up.headers["Location"].rsplit("/", 1)[1]})
 
     parts = "/files/upload/presigned/{upload}"
     begin = {"path": "/up/c.bin", "size": 6 * MIB, "part_size": 5 * MIB}
-    begun = api.ask("post", upload, params={"uploadType": "presigned"}, json=begin).json()
+    begun = drive.ask("post", upload, params={"uploadType": "presigned"}, json=begin).json()
     into = {"upload": begun["upload"]}
     number, address = begun["missing"][0]["number"], begun["missing"][0]["url"]
-    requests.put(address, data=payload(5 * MIB), verify=str(api.user.ca_file), timeout=60).raise_for_status()
-    state = api.ask("get", parts + "/parts", into=into).json()
+    requests.put(address, data=payload(5 * MIB), verify=str(drive.user.ca_file), timeout=60).raise_for_status()
+    state = drive.ask("get", parts + "/parts", into=into).json()
     assert [part["number"] for part in state["stored"]] == [number]
     address = state["missing"][0]["url"]
-    requests.put(address, data=payload(MIB), verify=str(api.user.ca_file), timeout=60).raise_for_status()
-    assert api.ask("post", parts + "/complete", into=into).json()["size"] == 6 * MIB
-    given_up = api.ask("post", upload, params={"uploadType": "presigned"}, json=begin | {"path": "/up/d.bin"}).json()
-    api.ask("delete", parts, into={"upload": given_up["upload"]})
-    api.covers("uploads")
+    requests.put(address, data=payload(MIB), verify=str(drive.user.ca_file), timeout=60).raise_for_status()
+    assert drive.ask("post", parts + "/complete", into=into).json()["size"] == 6 * MIB
+    given_up = drive.ask("post", upload, params={"uploadType": "presigned"}, json=begin | {"path": "/up/d.bin"}).json()
+    drive.ask("delete", parts, into={"upload": given_up["upload"]})
+    drive.covers("uploads")
 
 
 # A PNG of one pixel.
 DOT = base64.b64decode("iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==")
 
 
-def store(api, path, data=b"text", **said):
-    return api.ask("post", "/files/upload", params={"path": path} | said, data=data).json()
+def store(drive, path, data=b"text", **said):
+    return drive.ask("post", "/files/upload", params={"path": path} | said, data=data).json()
 
 
-def test_entries(api):
-    stored = store(api, "/entries/a.txt")
-    api.ask("post", "/files/create_folder", json={"path": "/entries/folder", "autorename": True})
-    api.ask("post", "/files/create_folder", json={"path": "/entries/a:b"})
-    assert api.ask("post", "/files/metadata", json={"id": stored["id"]}).json()["type"] == "file"
-    assert api.ask("post", "/files/metadata", json={"path": "/entries"}).json()["type"] == "folder"
-    assert api.ask("post", "/files/metadata", json={"path": "/nowhere"}).status_code == 404
-    api.ask("post", "/files/copy", json={"from": "/entries/a.txt", "to": "/entries/b.txt", "rev": stored["rev"]})
-    assert api.ask("post", "/files/list_copies").json() == {"copies": []}
-    api.ask("post", "/files/move", json={"from": "/entries/b.txt", "to": "/entries/folder/b.txt"})
-    api.ask("get", "/files/download", params={"path": "/entries/a.txt", "inline": "1"})
-    part = api.ask("post", "/files/download", json={"path": "/entries/a.txt"}, headers={"Range": "bytes=1-2"})
+def test_entries(drive):
+    stored = store(drive, "/entries/a.txt")
+    drive.ask("post", "/files/create_folder", json={"path": "/entries/folder", "autorename": True})
+    drive.ask("post", "/files/create_folder", json={"path": "/entries/a:b"})
+    assert drive.ask("post", "/files/metadata", json={"id": stored["id"]}).json()["type"] == "file"
+    assert drive.ask("post", "/files/metadata", json={"path": "/entries"}).json()["type"] == "folder"
+    assert drive.ask("post", "/files/metadata", json={"path": "/nowhere"}).status_code == 404
+    drive.ask("post", "/files/copy", json={"from": "/entries/a.txt", "to": "/entries/b.txt", "rev": stored["rev"]})
+    assert drive.ask("post", "/files/list_copies").json() == {"copies": []}
+    drive.ask("post", "/files/move", json={"from": "/entries/b.txt", "to": "/entries/folder/b.txt"})
+    drive.ask("get", "/files/download", params={"path": "/entries/a.txt", "inline": "1"})
+    part = drive.ask("post", "/files/download", json={"path": "/entries/a.txt"}, headers={"Range": "bytes=1-2"})
     assert part.status_code == 206 and part.content == b"ex"
     entry = {"schema": {"$ref": "#/components/schemas/EntryJson"}}
-    api.check(entry, json.loads(part.headers["Onggi-Entry"]), "the header Onggi-Entry")
-    assert api.ask("get", "/files/download", params={"path": "/entries/a.txt"}, headers={"Range": "bytes=9-"}).status_code == 416
-    api.ask("post", "/files/download_zip", json={"path": "/entries"})
-    api.ask("get", "/files/download_zip", params={"id": api.ask("post", "/files/metadata", json={"path": "/entries"}).json()["id"]})
-    assert api.ask("post", "/files/download_zip", json={"path": "/entries/a.txt"}).status_code == 409
-    store(api, "/entries/dot.png", DOT)
-    assert api.ask("get", "/files/thumbnail", params={"path": "/entries/dot.png", "size": "large"}).status_code == 200
-    assert api.ask("get", "/files/thumbnail", params={"path": "/entries/a.txt"}).status_code == 409
-    assert api.ask("get", "/files/text", params={"path": "/entries/dot.png"}).json()["format"] == "binary"
-    api.ask("post", "/files/star", json={"id": stored["id"], "starred": True})
-    assert api.ask("post", "/files/list_starred", json={}).json()["entries"][0]["id"] == stored["id"]
-    api.covers("entries")
+    drive.check(entry, json.loads(part.headers["Onggi-Entry"]), "the header Onggi-Entry")
+    assert drive.ask("get", "/files/download", params={"path": "/entries/a.txt"}, headers={"Range": "bytes=9-"}).status_code == 416
+    drive.ask("post", "/files/download_zip", json={"path": "/entries"})
+    drive.ask("get", "/files/download_zip", params={"id": drive.ask("post", "/files/metadata", json={"path": "/entries"}).json()["id"]})
+    assert drive.ask("post", "/files/download_zip", json={"path": "/entries/a.txt"}).status_code == 409
+    store(drive, "/entries/dot.png", DOT)
+    assert drive.ask("get", "/files/thumbnail", params={"path": "/entries/dot.png", "size": "large"}).status_code == 200
+    assert drive.ask("get", "/files/thumbnail", params={"path": "/entries/a.txt"}).status_code == 409
+    assert drive.ask("get", "/files/text", params={"path": "/entries/dot.png"}).json()["format"] == "binary"
+    drive.ask("post", "/files/star", json={"id": stored["id"], "starred": True})
+    assert drive.ask("post", "/files/list_starred", json={}).json()["entries"][0]["id"] == stored["id"]
+    drive.covers("entries")
 
 
-def test_listing(api):
-    store(api, "/listing/a.txt")
-    page = api.ask("post", "/files/list", json={"path": "/listing", "recursive": True, "limit": 10}).json()
+def test_listing(drive):
+    store(drive, "/listing/a.txt")
+    page = drive.ask("post", "/files/list", json={"path": "/listing", "recursive": True, "limit": 10}).json()
     cursor = page["cursor"]
     assert not page["has_more"] and [entry["name"] for entry in page["entries"]] == ["a.txt"]
-    assert api.ask("post", "/files/list/latest_cursor", json={"path": "/listing"}).json()["cursor"]
-    assert not api.ask("post", "/files/wait", json={"cursor": cursor, "timeout": 1}).json()["changes"]
-    api.ask("post", "/files/delete", json={"path": "/listing/a.txt"})
-    assert api.ask("post", "/files/wait", json={"cursor": cursor, "timeout": 30}).json()["changes"]
-    told = api.ask("get", "/files/events", params={"cursor": cursor}, stream=True)
+    assert drive.ask("post", "/files/list/latest_cursor", json={"path": "/listing"}).json()["cursor"]
+    assert not drive.ask("post", "/files/wait", json={"cursor": cursor, "timeout": 1}).json()["changes"]
+    drive.ask("post", "/files/delete", json={"path": "/listing/a.txt"})
+    assert drive.ask("post", "/files/wait", json={"cursor": cursor, "timeout": 30}).json()["changes"]
+    told = drive.ask("get", "/files/events", params={"cursor": cursor}, stream=True)
     event = next(line for line in told.iter_lines() if line.startswith(b"data: "))
     told.close()
     assert json.loads(event.removeprefix(b"data: "))["cursor"]
-    changes = api.ask("post", "/files/list/continue", json={"cursor": cursor}).json()["entries"]
+    changes = drive.ask("post", "/files/list/continue", json={"cursor": cursor}).json()["entries"]
     assert "removed" in [entry["type"] for entry in changes]
-    assert api.ask("post", "/files/list/continue", json={"cursor": "x"}).status_code == 410
-    store(api, "/listing/quarterly report.txt")
-    assert api.ask("post", "/files/search", json={"query": "report", "path": "/listing"}).json()["entries"]
+    assert drive.ask("post", "/files/list/continue", json={"cursor": "x"}).status_code == 410
+    store(drive, "/listing/quarterly report.txt")
+    assert drive.ask("post", "/files/search", json={"query": "report", "path": "/listing"}).json()["entries"]
     deadline, asked = time.monotonic() + 120, {"query": "text", "path": "/listing"}
-    while not api.ask("post", "/files/search_contents", json=asked).json()["hits"]:
+    while not drive.ask("post", "/files/search_contents", json=asked).json()["hits"]:
         assert time.monotonic() < deadline, "the file is not indexed"
         time.sleep(0.1)
-    events = api.ask("post", "/files/activity", json={"path": "/listing"}).json()["events"]
+    events = drive.ask("post", "/files/activity", json={"path": "/listing"}).json()["events"]
     assert [event["action"] for event in events] == ["added", "deleted"]
-    assert api.ask("post", "/files/recent", json={"limit": 5}).json()["items"][0]["root"] is None
-    api.covers("listing")
+    assert drive.ask("post", "/files/recent", json={"limit": 5}).json()["items"][0]["root"] == drive.user.root
+    drive.covers("listing")
 
 
-def test_revisions(api):
-    old = store(api, "/revisions/a.txt", b"old")
-    store(api, "/revisions/a.txt", b"new", mode="overwrite")
+def test_revisions(drive):
+    old = store(drive, "/revisions/a.txt", b"old")
+    store(drive, "/revisions/a.txt", b"new", mode="overwrite")
     marked = {"path": "/revisions/a.txt", "rev": old["rev"], "keep_forever": True, "label": "ü" * 200}
-    assert api.ask("post", "/files/update_revision", json=marked).json()["label"] == "ü" * 200
+    assert drive.ask("post", "/files/update_revision", json=marked).json()["label"] == "ü" * 200
     too_long = json.dumps(marked | {"label": "ü" * 201})
-    assert api.ask("post", "/files/update_revision", data=too_long).status_code == 400
-    api.ask("post", "/files/restore", json={"path": "/revisions/a.txt", "rev": old["rev"]})
-    found = api.ask("post", "/files/list_revisions", json={"path": "/revisions/a.txt", "limit": 5}).json()
+    assert drive.ask("post", "/files/update_revision", data=too_long).status_code == 400
+    drive.ask("post", "/files/restore", json={"path": "/revisions/a.txt", "rev": old["rev"]})
+    found = drive.ask("post", "/files/list_revisions", json={"path": "/revisions/a.txt", "limit": 5}).json()
     assert [revision["reason"] for revision in found["entries"]] == ["restore", "upload", "upload"]
-    removed = api.ask("post", "/files/delete_revision", json={"path": "/revisions/a.txt", "rev": old["rev"]})
+    removed = drive.ask("post", "/files/delete_revision", json={"path": "/revisions/a.txt", "rev": old["rev"]})
     assert removed.json()["revisions"] == 2
-    api.covers("revisions")
+    drive.covers("revisions")
 
 
-def test_trash(api):
-    store(api, "/trash/a.txt")
-    deleted = api.ask("post", "/files/delete", json={"path": "/trash"}).json()
-    assert deleted["trashed"] in [item["trashed"] for item in api.ask("post", "/files/list_trash", json={"limit": 5}).json()["items"]]
-    api.ask("post", "/files/undelete", json={"trashed": deleted["trashed"], "to": "/back"})
-    deleted = api.ask("post", "/files/delete", json={"path": "/back"}).json()
-    rewound = api.ask("post", "/files/rewind", json={"path": "/trash", "to": "2099-01-01T00:00:00Z", "preview": True})
+def test_trash(drive):
+    store(drive, "/trash/a.txt")
+    deleted = drive.ask("post", "/files/delete", json={"path": "/trash"}).json()
+    assert deleted["trashed"] in [item["trashed"] for item in drive.ask("post", "/files/list_trash", json={"limit": 5}).json()["items"]]
+    drive.ask("post", "/files/undelete", json={"trashed": deleted["trashed"], "to": "/back"})
+    deleted = drive.ask("post", "/files/delete", json={"path": "/back"}).json()
+    rewound = drive.ask("post", "/files/rewind", json={"path": "/trash", "to": "2099-01-01T00:00:00Z", "preview": True})
     assert rewound.status_code == 404
-    rewound = api.ask("post", "/files/rewind", json={"to": "2099-01-01T00:00:00Z", "preview": True}).json()
+    rewound = drive.ask("post", "/files/rewind", json={"to": "2099-01-01T00:00:00Z", "preview": True}).json()
     assert rewound == {"restored": 0, "moved": 0, "removed": 0, "reset": 0, "lost": 0, "cursor": None}
     for operation in ["allow", "undo"]:
-        assert api.ask("post", f"/files/mass_delete/{operation}", json={"device": "none is held"}).status_code == 404
-    too_far = api.ask("post", "/files/rewind", json={"to": "2000-01-01T00:00:00Z"})
+        assert drive.ask("post", f"/files/mass_delete/{operation}", json={"device": "none is held"}).status_code == 404
+    too_far = drive.ask("post", "/files/rewind", json={"to": "2000-01-01T00:00:00Z"})
     assert too_far.status_code == 409 and "earliest" in too_far.json()["error"]
-    api.ask("post", "/files/purge", json={"trashed": deleted["trashed"]})
-    api.ask("post", "/files/purge", json={"all": True})
-    held = held_device(api)
-    assert api.ask("post", "/files/mass_delete/undo", json={"device": held}).json()["entries"] > 1000
-    held = held_device(api)
-    api.ask("post", "/files/mass_delete/allow", json={"device": held})
-    api.ask("post", "/files/delete", json={"path": "/mass"})
-    api.covers("trash")
+    drive.ask("post", "/files/purge", json={"trashed": deleted["trashed"]})
+    drive.ask("post", "/files/purge", json={"all": True})
+    held = held_device(drive)
+    assert drive.ask("post", "/files/mass_delete/undo", json={"device": held}).json()["entries"] > 1000
+    held = held_device(drive)
+    drive.ask("post", "/files/mass_delete/allow", json={"device": held})
+    drive.ask("post", "/files/delete", json={"path": "/mass"})
+    drive.covers("trash")
 
 
-def held_device(api):
+def held_device(drive):
     """Deletes folders of 51 entries each until the drive holds back the deletes, and returns the device."""
     for number in range(50):
-        api.ask("post", "/files/create_folder", json={"path": f"/mass/0/{number}"})
+        drive.ask("post", "/files/create_folder", json={"path": f"/mass/0/{number}"})
     for number in range(1, 30):
-        api.ask("post", "/files/copy", json={"from": "/mass/0", "to": f"/mass/{number}"})
-    answers = (api.ask("post", "/files/delete", json={"path": f"/mass/{number}"}) for number in range(30))
+        drive.ask("post", "/files/copy", json={"from": "/mass/0", "to": f"/mass/{number}"})
+    answers = (drive.ask("post", "/files/delete", json={"path": f"/mass/{number}"}) for number in range(30))
     refused = next(answer for answer in answers if answer.status_code != 200)
     assert refused.status_code == 409 and refused.json()["error"]["code"] == "mass_delete_held"
-    return api.ask("get", "/account").json()["held"][0]["device"]
+    return drive.ask("get", "/account").json()["held"][0]["device"]
 
 
-def test_links(api):
-    store(api, "/links/a.txt")
+def test_links(drive):
+    store(drive, "/links/a.txt")
     asked = {"path": "/links", "role": "edit", "expires": "2099-01-01T00:00:00Z", "max_downloads": 3}
-    made = api.ask("post", "/links/create", json=asked).json()
-    changed = api.ask("post", "/links/update", json={"id": made["id"], "expires": None, "password": "open sesame"}).json()
+    made = drive.ask("post", "/links/create", json=asked).json()
+    changed = drive.ask("post", "/links/update", json={"id": made["id"], "expires": None, "password": "open sesame"}).json()
     assert changed["has_password"] and changed["expires"] is None
-    listed = api.ask("post", "/links/list", json={"path": "/links", "limit": 10}).json()["links"]
+    listed = drive.ask("post", "/links/list", json={"path": "/links", "limit": 10}).json()["links"]
     assert [link["id"] for link in listed] == [made["id"]]
-    api.ask("post", "/links/revoke", json={"id": made["id"]})
-    api.covers("links")
+    drive.ask("post", "/links/revoke", json={"id": made["id"]})
+    drive.covers("links")
 
 
-def test_members(api, document, drive_server):
-    other = Contract(document, sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "emil"))
-    store(api, "/members/a.txt")
-    assert api.ask("post", "/members/suggest", json={"query": "emi"}).json()["users"] == ["emil"]
+def test_members(drive, document, drive_server):
+    emil = f"emil-{drive.user.name}"
+    other = Contract(document, sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, emil))
+    store(drive, "/members/a.txt")
+    assert drive.ask("post", "/members/suggest", json={"query": emil[:-1]}).json()["users"] == [emil]
     for path in ["/members", "/members/a.txt"]:
-        api.ask("post", "/members/set", json={"path": path, "user": "emil"})
-    for command in (["create", "emil and friends"], ["add", "emil and friends", "emil"]):
+        drive.ask("post", "/members/set", json={"path": path, "user": emil})
+    for command in (["create", f"{emil} and friends"], ["add", f"{emil} and friends", emil]):
         administer(Path(os.environ["ONGGI_BIN"]), drive_server, "team", *command)
-    with_team = {"path": "/members/a.txt", "team": "emil and friends"}
-    api.ask("post", "/members/set_team", json=with_team | {"role": "editor"})
-    assert api.ask("post", "/members/list", json={"path": "/members/a.txt"}).json()["members"]
-    assert api.ask("post", "/members/count", json={"paths": ["/members"]}).json()["counts"] == [1]
+    with_team = {"path": "/members/a.txt", "team": f"{emil} and friends"}
+    drive.ask("post", "/members/set_team", json=with_team | {"role": "editor"})
+    assert drive.ask("post", "/members/list", json={"path": "/members/a.txt"}).json()["members"]
+    assert drive.ask("post", "/members/count", json={"paths": ["/members"]}).json()["counts"] == [1]
     shared = other.ask("post", "/shared/list").json()
     assert [shared["folders"][0]["name"], shared["files"][0]["entry"]["name"]] == ["members", "a.txt"]
-    api.ask("post", "/members/remove_team", json=with_team)
+    drive.ask("post", "/members/remove_team", json=with_team)
     other.ask("post", "/shared/leave", json={"root": shared["files"][0]["root"]})
-    api.ask("post", "/members/remove", json={"path": "/members", "user": "emil"})
-    root = with_space(Path(os.environ["ONGGI_BIN"]), drive_server, other.user, "emils").root
-    other.ask("post", "/shared/rename", params={"root": root}, json={"title": "Emil's Space"})
+    drive.ask("post", "/members/remove", json={"path": "/members", "user": emil})
+    root = with_space(Path(os.environ["ONGGI_BIN"]), drive_server, other.user, f"of-{emil}").root
+    other.ask("post", "/shared/rename", params={"root": root}, json={"title": f"{emil}'s Space"})
     other.ask("post", "/files/star", params={"root": root}, json={"path": "", "starred": True})
-    assert other.ask("post", "/shared/starred", json={}).json()["items"][0]["place"] == "Emil's Space"
-    api.done |= other.done
-    api.covers("members")
+    assert other.ask("post", "/shared/starred", json={}).json()["items"][0]["place"] == f"{emil}'s Space"
+    drive.done |= other.done
+    drive.covers("members")
 
 
-def test_shared(api):
-    store(api, "/shared/dot.png", DOT)
-    store(api, "/shared/folder/a.txt")
-    made = api.ask("post", "/links/create", json={"path": "/shared", "role": "edit", "password": "open sesame"}).json()
+def test_shared(drive):
+    store(drive, "/shared/dot.png", DOT)
+    store(drive, "/shared/folder/a.txt")
+    made = drive.ask("post", "/links/create", json={"path": "/shared", "role": "edit", "password": "open sesame"}).json()
     visitor = {"token": None, "into": {"token": made["url"].rsplit("/", 1)[1]}}
-    assert api.ask("post", "/s/{token}/list", json={}, **visitor).status_code == 401
-    assert api.ask("post", "/s/{token}/unlock", json={"password": "x"}, **visitor).status_code == 403
-    visitor["cookies"] = api.ask("post", "/s/{token}/unlock", json={"password": "open sesame"}, **visitor).cookies
-    api.ask("post", "/s/{token}/list", json={}, **visitor)
-    api.ask("post", "/s/{token}/list", json={"path": "/folder"}, **visitor)
-    api.ask("get", "/s/{token}/download", params={"path": "/folder/a.txt"}, **visitor)
-    api.ask("get", "/s/{token}/thumbnail", params={"path": "/dot.png"}, **visitor)
-    assert api.ask("post", "/s/{token}/encoding", data="Größe".encode("latin-1"), **visitor).json() == {"encoding": "windows-1252"}
-    api.ask("get", "/s/{token}/download_zip", params={"path": "/folder"}, **visitor)
-    api.ask("post", "/s/{token}/upload", params={"path": "/b.txt"}, data=b"b", **visitor)
+    assert drive.ask("post", "/s/{token}/list", json={}, **visitor).status_code == 401
+    assert drive.ask("post", "/s/{token}/unlock", json={"password": "x"}, **visitor).status_code == 403
+    visitor["cookies"] = drive.ask("post", "/s/{token}/unlock", json={"password": "open sesame"}, **visitor).cookies
+    drive.ask("post", "/s/{token}/list", json={}, **visitor)
+    drive.ask("post", "/s/{token}/list", json={"path": "/folder"}, **visitor)
+    drive.ask("get", "/s/{token}/download", params={"path": "/folder/a.txt"}, **visitor)
+    drive.ask("get", "/s/{token}/thumbnail", params={"path": "/dot.png"}, **visitor)
+    assert drive.ask("post", "/s/{token}/encoding", data="Größe".encode("latin-1"), **visitor).json() == {"encoding": "windows-1252"}
+    drive.ask("get", "/s/{token}/download_zip", params={"path": "/folder"}, **visitor)
+    drive.ask("post", "/s/{token}/upload", params={"path": "/b.txt"}, data=b"b", **visitor)
     begin = {"uploadType": "resumable", "path": "/big.bin"}
     for ends_well in [True, False]:
-        begun = api.ask("post", "/s/{token}/upload", params=begin, headers={"X-Upload-Content-Length": "6"}, **visitor)
+        begun = drive.ask("post", "/s/{token}/upload", params=begin, headers={"X-Upload-Content-Length": "6"}, **visitor)
         session = visitor | {"into": visitor["into"] | {"session": begun.headers["Location"].rsplit("/", 1)[1]}}
-        first = api.ask("put", "/s/{token}/upload/{session}", headers={"Content-Range": "bytes 0-2/6"}, data=b"abc", **session)
+        first = drive.ask("put", "/s/{token}/upload/{session}", headers={"Content-Range": "bytes 0-2/6"}, data=b"abc", **session)
         assert first.status_code == 308 and first.headers["Range"] == "bytes=0-2"
         if ends_well:
-            last = api.ask("put", "/s/{token}/upload/{session}", headers={"Content-Range": "bytes 3-5/6"}, data=b"def", **session)
+            last = drive.ask("put", "/s/{token}/upload/{session}", headers={"Content-Range": "bytes 3-5/6"}, data=b"def", **session)
             assert last.json()["size"] == 6
         else:
-            api.ask("delete", "/s/{token}/upload/{session}", **session)
+            drive.ask("delete", "/s/{token}/upload/{session}", **session)
 
-    drop = api.ask("post", "/links/create", json={"path": "/shared", "role": "drop"}).json()
+    drop = drive.ask("post", "/links/create", json={"path": "/shared", "role": "drop"}).json()
     visitor = {"token": None, "into": {"token": drop["url"].rsplit("/", 1)[1]}}
-    assert api.ask("post", "/s/{token}/list", json={}, **visitor).json()["entry"]["type"] == "folder"
-    assert api.ask("post", "/s/{token}/upload", params={"path": "/c.txt"}, data=b"c", **visitor).json() == {}
-    api.covers("shared")
+    assert drive.ask("post", "/s/{token}/list", json={}, **visitor).json()["entry"]["type"] == "folder"
+    assert drive.ask("post", "/s/{token}/upload", params={"path": "/c.txt"}, data=b"c", **visitor).json() == {}
+    drive.covers("shared")

@@ -15,7 +15,7 @@ import pytest
 
 from cluster import Cluster, Member
 from drive_pair import Drive
-from drive_user import PASSWORD, administer, sign_in, sign_up
+from drive_user import PASSWORD, administer, sign_in, sign_up_in
 from endpoint import Endpoint
 from server import Server, ca_file
 
@@ -42,10 +42,11 @@ def until(happened):
 
 
 class Person(Drive):
-    def __init__(self, server, name, is_new=True):
-        super().__init__(sign_up(binary(), server, name) if is_new else sign_in(server, name))
+    def __init__(self, server, name, is_new=True, in_a_space=False):
+        self.user = sign_up_in(in_a_space, binary(), server, name) if is_new else sign_in(server, name)
+        super().__init__(self.user)
         users = json.loads(administer(binary(), server, "--json", "user", "list"))["users"]
-        self.index = server.data_dir / "search" / str(next(user["id"] for user in users if user["name"] == name))
+        self.index = server.data_dir / "search" / str(next(user["id"] for user in users if user["name"] == self.user.name))
 
     def post(self, route, **asked):
         return self.session.post(self.url + route, json=asked, timeout=60)
@@ -97,8 +98,8 @@ def pdf(*lines, places=None):
     ).encode()
 
 
-def test_formats(server):
-    ana, line = Person(server, "ana"), "Kiln 회의록을 보냅니다"
+def test_formats(server, in_a_space):
+    ana, line = Person(server, "ana", in_a_space=in_a_space), "Kiln 회의록을 보냅니다"
     # More than is searched of a file.
     numbers = f"<row><c><v>{'1' * (17 << 20)}</v></c></row>"
     files = {
@@ -146,19 +147,19 @@ def test_formats(server):
         assert ana.finds(query) == [path]
 
 
-def test_identifiers_and_phrases_match_in_order(server, tmp_path):
-    lea = Person(server, "lea")
+def test_identifiers_and_phrases_match_in_order(server, tmp_path, in_a_space):
+    lea = Person(server, "lea", in_a_space=in_a_space)
     lea.put("/right.txt", "INV-2026-0001 paid\nINV-2026-0042 open\nThe annual report: 9,90 to ann.lee@example.org, H52.1 - hatt’s Łódź".encode())
     lea.put("/other.txt", b"INV-2025-0042 of 2026. A report on the annual fair: 19,90 or 9 to Ann Lee and bob@example.org")
     for query in ["INV-2026-0042", "inv20260042", '"annual report"', "9,90", "ann.lee@example.org", "h52.1 - hatt'", "lodz"]:
         assert lea.finds(query) == ["/right.txt"], query
     until(lambda: lea.page("INV-2026-0042")["hits"][0]["context"] == "INV-2026-0042 open")
-    assert "/other.txt" not in run_search(server, "lea", tmp_path, '"annual report"').stdout
-    assert "/other.txt" in run_search(server, "lea", tmp_path, "annual report").stdout
+    assert "/other.txt" not in run_search(server, lea.user.name, tmp_path, *lea.user.in_option, '"annual report"').stdout
+    assert "/other.txt" in run_search(server, lea.user.name, tmp_path, *lea.user.in_option, "annual report").stdout
 
 
-def test_mail_and_workbooks_are_read_as_they_are_shown(server):
-    mia, mail = Person(server, "mia"), EmailMessage()
+def test_mail_and_workbooks_are_read_as_they_are_shown(server, in_a_space):
+    mia, mail = Person(server, "mia", in_a_space=in_a_space), EmailMessage()
     mail["From"], mail["Subject"], mail["X-Mailer"] = "지우 <jiu@example.org>", "Größe der Krüge", "unseen"
     mail.set_content("請求書を送ります", charset="iso-2022-jp", cte="base64")
     mail.add_attachment(zipped("word/document.xml", "<w:t>tenmoku</w:t>"), "application", "octet-stream", filename="glazes.docx")
@@ -185,8 +186,9 @@ def test_mail_and_workbooks_are_read_as_they_are_shown(server):
         assert mia.finds(written) == [f"/{codec}"]
 
 
-def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path):
-    ned, ola = Person(server, "ned"), Person(server, "ola")
+def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path, in_a_space):
+    ned = Person(server, "ned", in_a_space=in_a_space)
+    ola = Person(server, f"ola-{ned.user.name}")
     # Few words, which are quick to index.
     row = b"jar," + b" " * 1019 + b"\n"
     ned.put("/large.csv", b"first\n" + row * (3 << 10) + "letzte Größe".encode("latin-1"))
@@ -195,13 +197,14 @@ def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path):
     assert [[hit["entry"]["path"] for hit in page[name]] for name in ["hits", "partly_searched"]] == [["/large.csv"], ["/huge.csv"]]
     until(lambda: ned.page("grosse")["hits"][0]["context"] == "letzte Größe")
     assert ned.page("first")["partly_searched"] == []
-    assert "/huge.csv was not searched to its end" in run_search(server, "ned", tmp_path, "letzte").stderr
-    assert ned.post("/members/set", path="/large.csv", user="ola").ok
+    assert "/huge.csv was not searched to its end" in run_search(server, ned.user.name, tmp_path, "letzte").stderr
+    assert ned.post("/members/set", path="/large.csv", user=ola.user.name).ok
     assert ola.page("glaze")["partly_searched"] == [], "it tells nothing of files that are not shared"
 
 
-def test_names_are_folded_like_contents_and_found_if_shared_alone(server):
-    pia, quy = Person(server, "pia"), Person(server, "quy")
+def test_names_are_folded_like_contents_and_found_if_shared_alone(server, in_a_space):
+    pia = Person(server, "pia", in_a_space=in_a_space)
+    quy = Person(server, f"quy-{pia.user.name}")
     for path in ["/cv/Résumé Łódź.pdf", "/cv/resume.pdf", "/cv/INV_2026_0042.txt"]:
         pia.put(path, b"")
 
@@ -210,7 +213,7 @@ def test_names_are_folded_like_contents_and_found_if_shared_alone(server):
 
     assert names(pia, "resume") == names(pia, "RÉSUMÉ") == ["Résumé Łódź.pdf", "resume.pdf"]
     assert (names(pia, "INV-2026-0042"), names(pia, '"lodz resume"')) == (["INV_2026_0042.txt"], [])
-    assert pia.post("/members/set", path="/cv/Résumé Łódź.pdf", user="quy").ok
+    assert pia.post("/members/set", path="/cv/Résumé Łódź.pdf", user=quy.user.name).ok
     route = f"search?root={quy.post('/shared/list').json()['files'][0]['root']}"
     assert (names(quy, "resume", route), names(quy, "0042", route)) == (["Résumé Łódź.pdf"], [])
 

@@ -8,20 +8,19 @@ import pytest
 import requests
 from tusclient.client import TusClient
 
-from drive_user import sign_up, with_space
+from drive_user import sign_up_in
 from test_named_keys import BINARY
 
 PIECE = 1 << 20
 
 
-@pytest.fixture(scope="module", params=["drive", "space"])
-def drive_user(drive_server, request):
-    user = sign_up(BINARY, drive_server, f"tus-{request.param}")
-    return with_space(BINARY, drive_server, user, "uploads", "editor") if request.param == "space" else user
+@pytest.fixture(scope="module")
+def drive_user(drive_server, in_a_space):
+    return sign_up_in(in_a_space, BINARY, drive_server, "tus", "editor")
 
 
 def collection(user):
-    return f"{user.url}/files/tus/" + (f"?root={user.root}" if user.root else "")
+    return user.address("/files/tus/")
 
 
 @pytest.fixture

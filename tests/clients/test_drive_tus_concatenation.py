@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from drive_pair import Drive
-from drive_user import sign_up
+from drive_user import sign_up_in
 from payload import MIB, payload
 from server import Server
 
@@ -20,11 +20,12 @@ PIECES = [payload(5_000_001, 7), payload(0, 7), payload(3, 7), payload(4_444_444
 
 class Tus:
     def __init__(self, user):
-        self.drive, self.collection = Drive(user), f"{user.url}/files/tus/"
+        self.drive, self.collection = Drive(user), user.address("/files/tus/")
 
     def ask(self, method, address, body=None, **headers):
         named = {name.replace("_", "-"): value for name, value in headers.items()} | {"Tus-Resumable": "1.0.0"}
-        return self.drive.session.request(method, address, data=body, headers=named, timeout=120)
+        # An upload must be found by its address alone.
+        return self.drive.session.request(method, address, params={"root": None}, data=body, headers=named, timeout=120)
 
     def begin(self, length, **headers):
         answer = self.ask("POST", self.collection, Upload_Concat="partial", Upload_Length=str(length), **headers)
@@ -55,13 +56,13 @@ def server(tmp_path_factory):
         server.stop()
 
 
-def sign_up_for_tus(server, name) -> Tus:
-    return Tus(sign_up(Path(os.environ["ONGGI_BIN"]), server, name))
+def sign_up_for_tus(server, name, in_a_space) -> Tus:
+    return Tus(sign_up_in(in_a_space, Path(os.environ["ONGGI_BIN"]), server, name, "editor"))
 
 
 @pytest.fixture(scope="module")
-def tus(server):
-    return sign_up_for_tus(server, "ana")
+def tus(server, in_a_space):
+    return sign_up_for_tus(server, "ana", in_a_space)
 
 
 def test_it_is_announced(tus):
@@ -97,7 +98,7 @@ def test_pieces_do_not_count_for_ever(tus):
     assert tus.patch(address, b"more", 1000).status_code == 422
 
 
-def test_what_is_refused(tus, server):
+def test_what_is_refused(tus, server, in_a_space):
     whole, half = tus.send(b"whole"), tus.begin(10)
     tus.patch(half, b"half")
     plain = tus.ask("POST", tus.collection, Upload_Length="4", Upload_Metadata="path L3BsYWlu").headers["Location"]
@@ -111,7 +112,7 @@ def test_what_is_refused(tus, server):
     assert tus.ask("POST", tus.collection, Upload_Concat=f"final;{whole}").status_code == 400, "no path"
     assert tus.ask("POST", tus.collection, Upload_Concat="half", Upload_Length="1").status_code == 400
     assert tus.ask("POST", tus.collection, Upload_Concat="partial", Upload_Defer_Length="1").status_code == 400
-    stranger = sign_up_for_tus(server, "bob")
+    stranger = sign_up_for_tus(server, "bob", in_a_space)
     assert stranger.finish([whole], "/stolen.bin").status_code == 404
     assert stranger.drive.tree() == {}
     assert tus.ask("DELETE", half).status_code == 204

@@ -36,6 +36,8 @@ class Dav:
         self.user, self.server = sign_up(BINARY, server, name), server
         self.drive, self.session = Drive(self.user), browser(self.user)
         self.url = f"{server.web}/remote.php/dav/files/{name}"
+        # The folder at `url`, as Nextcloud's apps name it.
+        self.top = ""
         flow = self.session.post(f"{server.web}/index.php/login/v2", headers={"User-Agent": "Laptop (Desktop)"}).json()
 
         def poll(token=flow["poll"]["token"]):
@@ -56,6 +58,7 @@ class Dav:
         space = f"of-{self.user.name}"
         self.user = with_space(BINARY, self.server, self.user, space, role)
         self.drive, self.url = Drive(self.user), f"{self.url}/Shared%20with%20me/{space}"
+        self.top = f"/Shared with me/{space}"
 
     def ask(self, method, path, data=None, **headers):
         url = path if "://" in path else self.url + path
@@ -103,6 +106,7 @@ def rclone_remote(dav):
     return {f"RCLONE_CONFIG_DAV_{name}": value for name, value in settings.items()}
 
 
+@also_in_a_space()
 def test_rclone_syncs_a_tree_with_its_times(dav, tmp_path):
     source = tmp_path / "source"
     (source / "sub folder").mkdir(parents=True)
@@ -184,6 +188,7 @@ def work_in(dav, mounted):
     assert list(dav.drive.tree()) == ["/new folder", "/new folder/moved", "/new folder/옹기.txt"]
 
 
+@also_in_a_space()
 def test_rclone_mount(dav, tmp_path):
     need_fuse("rclone mount")
     dav.drive.put("/there/large", payload(3 * MIB))
@@ -199,6 +204,7 @@ def test_rclone_mount(dav, tmp_path):
             rclone.terminate()
 
 
+@also_in_a_space()
 def test_davfs2(dav):
     need_fuse("davfs2")
     dav.drive.put("/there/large", payload(3 * MIB))
@@ -223,6 +229,7 @@ def test_davfs2(dav):
             subprocess.run(["umount", mounted], timeout=120, check=True)
 
 
+@also_in_a_space()
 def test_curl_sees_the_refusal_of_a_large_upload_over_http2(dav, tmp_path):
     def curl(size, *more):
         (tmp_path / "large").write_bytes(payload(size))
@@ -236,6 +243,7 @@ def test_curl_sees_the_refusal_of_a_large_upload_over_http2(dav, tmp_path):
     assert [curl(3 * MIB), curl(20 * MIB, "--anyauth", "-u", login)] == ["2 401", "2 201"]
 
 
+@also_in_a_space()
 def test_what_the_file_managers_of_kde_and_gnome_need(dav):
     """KDE sends a whole file before it learns that it needs a password. GNOME takes a negative number for free space."""
     connection = http.client.HTTPSConnection(dav.user.host, context=dav.user.trust(), timeout=60)
@@ -281,9 +289,11 @@ def test_conditions_and_checksums_hold(dav):
     assert "/f/g/</d:href>" in dav.ask("PROPFIND", "/", Depth="infinity").text
 
 
-def test_a_lock_and_a_property_survive_a_restart_and_the_lock_ends_by_itself(tmp_path):
+def test_a_lock_and_a_property_survive_a_restart_and_the_lock_ends_by_itself(tmp_path, in_a_space):
     with ExitStack() as stack:
         dav = Dav(start(stack, tmp_path / "onggi"), "ann")
+        if in_a_space:
+            dav.enter_space("editor")
         info = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
         assert dav.status("MKCOL", "/f") == 201
         token = f"({dav.ask('LOCK', '/f/Report', info).headers['Lock-Token']})"
@@ -330,6 +340,7 @@ def test_the_name_of_a_transfer_may_be_used_again(dav):
     assert [dav.drive.get("/first"), dav.drive.get("/second")] == [b"first 1;first 2;", b"second 1;second 2;"]
 
 
+@also_in_a_space()
 def test_a_long_listing_is_whole(dav):
     assert dav.status("MKCOL", "/many") == 201
     with ThreadPoolExecutor(8) as pool:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import requests
 
-from drive_user import sign_up
+from drive_user import sign_up_in
 from payload import KIB, MIB, describe_tree, payload
 
 # Around 64 KiB, which are sent together, the size that is stored inline in a record, and the size of a chunk.
@@ -27,15 +27,15 @@ ENTRIES_MAX = 100_000
 
 
 @pytest.fixture(scope="module")
-def user(drive_server):
+def user(drive_server, in_a_space):
     """A separate user, because these tests create many folders."""
-    return sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "zoe")
+    return sign_up_in(in_a_space, Path(os.environ["ONGGI_BIN"]), drive_server, "zoe", "editor")
 
 
 @pytest.fixture
 def ask(user):
     def ask_drive(operation, document, **request):
-        address = f"{user.url}/files/{operation}"
+        address = user.address(f"/files/{operation}")
         return requests.post(address, json=document, headers=user.headers, verify=str(user.ca_file), timeout=300, **request)
 
     return ask_drive
@@ -44,7 +44,7 @@ def ask(user):
 @pytest.fixture
 def put(user):
     def put_file(path, data, **said):
-        address, query = f"{user.url}/files/upload", {"path": path} | said
+        address, query = user.address("/files/upload"), {"path": path} | said
         return requests.post(address, params=query, data=data, headers=user.headers, verify=str(user.ca_file), timeout=300)
 
     return put_file

@@ -1,4 +1,4 @@
-// Tests unmodified JavaScript clients with the drive: `node drive.cjs CASE URL TOKEN`.
+// Tests unmodified JavaScript clients with the drive: `node drive.cjs CASE URL TOKEN [ROOT]`. ROOT names a space.
 "use strict";
 
 const assert = require("node:assert");
@@ -7,11 +7,13 @@ const { mkdtempSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 
-const [, , name, url, token] = process.argv;
+const [, , name, url, token, root] = process.argv;
+const tusEndpoint = `${url}/files/tus/${root ? `?root=${root}` : ""}`;
 const headers = { Authorization: `Bearer ${token}` };
 
 const stored = async (path) => {
-  const answer = await fetch(`${url}/files/download?path=${encodeURIComponent(path)}`, { headers });
+  const query = new URLSearchParams(root ? { path, root } : { path });
+  const answer = await fetch(`${url}/files/download?${query}`, { headers });
   assert.strictEqual(answer.status, 200);
   return Buffer.from(await answer.arrayBuffer());
 };
@@ -20,7 +22,7 @@ const tusUpload = (data, options) =>
   new Promise((resolve, reject) => {
     const tus = require("tus-js-client");
     const upload = new tus.Upload(data, {
-      endpoint: `${url}/files/tus/`,
+      endpoint: tusEndpoint,
       headers,
       chunkSize: 1 << 20,
       retryDelays: null,
@@ -33,7 +35,8 @@ const tusUpload = (data, options) =>
 
 const dropboxClient = () => {
   const { Dropbox } = require("dropbox");
-  return new Dropbox({ accessToken: token, domain: new URL(url).host, domainDelimiter: "" });
+  const pathRoot = root ? JSON.stringify({ ".tag": "namespace_id", namespace_id: root.split("-")[0] }) : undefined;
+  return new Dropbox({ accessToken: token, domain: new URL(url).host, domainDelimiter: "", pathRoot });
 };
 
 const cases = {
@@ -49,7 +52,7 @@ const cases = {
     const begun = await new Promise((resolve, reject) => {
       const tus = require("tus-js-client");
       const upload = new tus.Upload(data, {
-        endpoint: `${url}/files/tus/`,
+        endpoint: tusEndpoint,
         headers,
         metadata,
         chunkSize: 1 << 20,
@@ -93,7 +96,7 @@ const cases = {
     };
     await new Promise((resolve, reject) => {
       const upload = new tus.Upload(data, {
-        endpoint: `${url}/files/tus/`,
+        endpoint: tusEndpoint,
         headers,
         chunkSize: 1 << 20,
         retryDelays: null,
@@ -106,7 +109,7 @@ const cases = {
     const requests = [];
     await new Promise((resolve, reject) => {
       const upload = new tus.Upload(data, {
-        endpoint: `${url}/files/tus/`,
+        endpoint: tusEndpoint,
         headers,
         chunkSize: 1 << 20,
         // The aborted request may still be running when this one starts. The client then gets a 409 and tries again.
