@@ -9,8 +9,8 @@ use axum::body::Body;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode};
-use onggi_admission::Overload;
 use onggi_admission::ticket::{self, Sender};
+use onggi_admission::{Overload, SessionMemory};
 use onggi_drive::error::DriveError;
 use onggi_observability::access;
 use onggi_s3::request_body::Incoming;
@@ -41,6 +41,7 @@ pub enum Proof {
 pub struct Client {
     gateway: Arc<dyn Gateway>,
     login: Arc<SshLogin>,
+    pub memory: SessionMemory,
 }
 
 impl Client {
@@ -54,11 +55,12 @@ impl Client {
             };
             let login = login.map_err(account_failure)?;
             admit(services, &login).await?;
-            Ok((login, Response::default()))
+            let memory = ticket::session_memory().ok_or_else(Failure::unavailable)?;
+            Ok(((login, memory), Response::default()))
         };
         let operation = Operation("SignIn", Method::POST);
-        let (login, _) = call(&*gateway, operation, &Path::default(), UploadBody::Ended, work).await?;
-        Ok(Self { gateway, login: Arc::new(login) })
+        let ((login, memory), _) = call(&*gateway, operation, &Path::default(), UploadBody::Ended, work).await?;
+        Ok(Self { gateway, login: Arc::new(login), memory })
     }
 
     pub fn note_progress(&self) {

@@ -64,6 +64,10 @@ impl Failure {
         Self::conflict("the folder is not empty")
     }
 
+    pub fn changed() -> Self {
+        Self::new(StatusCode::PRECONDITION_FAILED, "the file was changed while it was open")
+    }
+
     pub fn unsupported(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, message)
     }

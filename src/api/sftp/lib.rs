@@ -9,6 +9,7 @@ pub mod call;
 mod client;
 mod failure;
 mod path;
+mod queues;
 mod reader;
 mod server;
 mod session;

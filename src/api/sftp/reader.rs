@@ -9,6 +9,7 @@ use axum::body::BodyDataStream;
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{Method, StatusCode};
+use onggi_admission::SessionCharge;
 use onggi_s3::request_body::Incoming;
 
 use crate::call::UploadBody;
@@ -19,9 +20,10 @@ use crate::store::{FileInfo, Store};
 
 /// How far before or after its position a download serves a read. A read that is further away starts a new download.
 const REACH_BYTES: u64 = 1 << 20;
+/// The most memory of a download: what it keeps within reach, the current read, and the pieces at both ends.
+const DOWNLOAD_BYTES: u64 = REACH_BYTES + (512 << 10);
 
 pub struct FileReader {
-    pub path: Path,
     pub info: FileInfo,
     download: Option<Download>,
 }
@@ -32,11 +34,12 @@ struct Download {
     recent: VecDeque<(u64, Bytes)>,
     /// The offset of the next piece.
     position: u64,
+    _memory: SessionCharge,
 }
 
 impl FileReader {
-    pub fn new(path: Path, info: FileInfo) -> Self {
-        Self { path, info, download: None }
+    pub fn new(info: FileInfo) -> Self {
+        Self { info, download: None }
     }
 
     pub fn is_downloading(&self) -> bool {
@@ -49,14 +52,14 @@ impl FileReader {
     }
 
     /// Returns the bytes at `offset`. They are fewer only at the end of the file.
-    pub async fn read(&mut self, client: &Client, offset: u64, bytes: usize) -> Result<Vec<Bytes>> {
+    pub async fn read(&mut self, client: &Client, path: &Path, offset: u64, bytes: usize) -> Result<Vec<Bytes>> {
         let end = offset.saturating_add(bytes as u64).min(self.info.bytes);
         if offset >= end {
             return Ok(Vec::new());
         }
         let mut download = match self.download.take().filter(|download| download.reaches(offset)) {
             Some(download) => download,
-            None => Download::start(client, &self.path, offset, self.info.etag.clone()).await?,
+            None => Download::start(client, path, offset, &self.info).await?,
         };
         let pieces = download.read(offset, end).await?;
         self.download = Some(download);
@@ -65,19 +68,19 @@ impl FileReader {
 }
 
 impl Download {
-    async fn start(client: &Client, path: &Path, offset: u64, etag: String) -> Result<Self> {
+    async fn start(client: &Client, path: &Path, offset: u64, info: &FileInfo) -> Result<Self> {
+        let memory = client.memory.take(DOWNLOAD_BYTES.min(info.bytes - offset) as usize).await?;
+        let etag = info.etag.clone();
         let own_path = path.clone();
         let work = move |store: Box<dyn Store>, _: Incoming| async move {
             match store.read(&own_path, offset, &etag).await {
                 Ok(response) => Ok(((), response)),
-                Err(failure) if failure.status == StatusCode::PRECONDITION_FAILED => {
-                    Err(Failure { message: "the file was changed while it was open".to_owned(), ..failure })
-                }
+                Err(failure) if failure.status == StatusCode::PRECONDITION_FAILED => Err(Failure::changed()),
                 Err(failure) => Err(failure),
             }
         };
         let ((), body) = client.transfer(Operation("Read", Method::GET), path, UploadBody::Ended, work).await?;
-        Ok(Self { body: body.into_data_stream(), recent: VecDeque::new(), position: offset })
+        Ok(Self { body: body.into_data_stream(), recent: VecDeque::new(), position: offset, _memory: memory })
     }
 
     fn reaches(&self, offset: u64) -> bool {

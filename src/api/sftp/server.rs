@@ -14,14 +14,9 @@ use russh::{Preferred, SshId, cipher, kex, mac};
 use tokio::net::TcpStream;
 
 use crate::call::Gateway;
+use crate::queues::{NARROW_WINDOW_BYTES, QUEUED_MESSAGES_MAX};
 use crate::ssh::{self, Connection};
 
-/// The bytes that a client may send ahead on a channel.
-const WINDOW_BYTES: u32 = 2 << 20;
-/// The most unread messages of a channel. russh queues each change of the client's window behind the requests that wait
-/// there. If that queue is full, it stops sending too, and a session that waits to send never reads again. This is enough
-/// for a whole window of read requests.
-const QUEUED_MESSAGES_MAX: usize = 1 << 16;
 const SSH_PACKET_BYTES_MAX: u32 = 65_535;
 /// Each key that a client offers counts as an attempt.
 const ATTEMPTS_MAX: usize = 20;
@@ -73,7 +68,7 @@ impl SshServer {
         config.auth_rejection_time = REFUSAL_TIME;
         config.auth_rejection_time_initial = Some(Duration::ZERO);
         config.max_channels = ssh::SESSIONS_MAX;
-        config.window_size = WINDOW_BYTES;
+        config.window_size = NARROW_WINDOW_BYTES;
         config.channel_buffer_size = QUEUED_MESSAGES_MAX;
         config.maximum_packet_size = SSH_PACKET_BYTES_MAX;
         config.keepalive_interval = Some(KEEPALIVE_INTERVAL);

@@ -7,6 +7,7 @@
 mod files;
 mod listing;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
 use crate::failure::Code;
+use crate::queues::Queue;
 use crate::session::files::Files;
 pub use crate::session::files::Room;
 use crate::wire::{self, PACKET_BYTES_MAX, Request};
@@ -38,9 +40,16 @@ enum End {
 
 /// Runs a session. `closed` is cancelled when the channel or its connection has ended. The requests that have arrived by
 /// then still run, because sshfs does not wait for the reply to a close.
-pub async fn run(client: Client, room: Room, channel: Channel<Msg>, connection: Handle, closed: CancellationToken) {
+pub async fn run(
+    client: Client,
+    room: Room,
+    channel: Channel<Msg>,
+    queue: Arc<Queue>,
+    connection: Handle,
+    closed: CancellationToken,
+) {
     let (input, output) = channel.split();
-    let packets = Packets { input, rest: Bytes::new(), length: None, partial: Vec::new() };
+    let packets = Packets { input, queue: queue.clone(), rest: Bytes::new(), length: None, partial: Vec::new() };
     let mut replies = Replies { output, closed, batch: Vec::new() };
     let end = serve(client, room, packets, &mut replies).await;
     replies.flush().await;
@@ -61,6 +70,8 @@ pub async fn run(client: Client, room: Room, channel: Channel<Msg>, connection: 
         }
     };
     replies.closed.run_until_cancelled(finish).await;
+    // The channel is charged until its last reply is sent.
+    drop(queue);
 }
 
 async fn serve(client: Client, room: Room, mut packets: Packets, replies: &mut Replies) -> End {
@@ -89,13 +100,13 @@ async fn serve(client: Client, room: Room, mut packets: Packets, replies: &mut R
         };
         client.note_progress();
         if packet.first() == Some(&wire::INIT) {
-            wire::write_version(&mut replies.batch);
+            wire::write_version(&mut replies.batch, packet);
             replies.flush().await;
             continue;
         }
         let (id, request) = wire::parse(packet);
         let reply = match request {
-            Ok(Request::Read { .. }) if replies.closed.is_cancelled() => continue,
+            Ok(request) if request.needs_reply() && replies.closed.is_cancelled() => continue,
             Ok(request) => files.run(request).await,
             Err(failure) => {
                 if failure.code == Code::BadMessage {
@@ -113,6 +124,7 @@ async fn serve(client: Client, room: Room, mut packets: Packets, replies: &mut R
 
 struct Packets {
     input: ChannelReadHalf,
+    queue: Arc<Queue>,
     /// What the channel has delivered beyond `partial`.
     rest: Bytes,
     /// The length of the current packet, once its first four bytes have been read.
@@ -132,6 +144,7 @@ impl Packets {
                 match self.input.wait().await {
                     Some(ChannelMsg::Data { data }) => self.rest = data,
                     Some(ChannelMsg::Eof | ChannelMsg::Close) | None => return Err(End::ByClient),
+                    Some(ChannelMsg::WindowAdjusted { .. }) => self.queue.note_read(),
                     Some(_) => {}
                 }
                 continue;

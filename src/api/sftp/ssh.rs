@@ -3,25 +3,26 @@
 //! Invariant: the only thing that a channel can run is SFTP. Forwarding of any kind is refused by russh's defaults.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use http::StatusCode;
 use onggi_services::Secret;
 use onggi_tasks::spawn;
 use russh::keys::{HashAlg, PublicKey};
 use russh::server::{Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey};
-use russh::{Channel, ChannelId, Error, MethodKind, MethodSet, Pty, Sig};
+use russh::{Channel, ChannelId, ChannelOpenFailure, Error, MethodKind, MethodSet, Pty, Sig};
 use tokio::sync::Semaphore;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 use crate::call::Gateway;
 use crate::client::{Client, Proof};
+use crate::queues::{Queue, Queues};
 use crate::session;
 
 /// The most sessions of a connection, including those that still work on their last requests.
 pub const SESSIONS_MAX: usize = 4;
-/// The most bytes in the requests of a channel for a program, a terminal or variables. russh keeps a copy of each request
-/// in the channel's queue.
+/// The most bytes in the messages of a channel that are not SFTP, like requests for a program, a terminal or variables.
+/// russh keeps a copy of each in the channel's queue.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// What such a request counts beside its texts.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
@@ -29,13 +30,25 @@ const REQUEST_OVERHEAD_BYTES: usize = 256;
 pub struct Connection {
     gateway: Arc<dyn Gateway>,
     client: Option<Client>,
-    /// The channels that have not asked for anything yet.
-    unused: HashMap<ChannelId, Channel<Msg>>,
-    /// Dropping a guard tells the session that its channel has ended.
-    sessions: HashMap<ChannelId, DropGuard>,
-    request_bytes: HashMap<ChannelId, usize>,
+    channels: HashMap<ChannelId, OpenChannel>,
+    queues: Queues,
     permits: Arc<Semaphore>,
     room: session::Room,
+}
+
+struct OpenChannel {
+    /// `None` once a session runs on it.
+    unused: Option<(Channel<Msg>, Arc<Queue>)>,
+    queue: Weak<Queue>,
+    request_bytes: usize,
+    /// Tells the session that its channel has ended.
+    closed: CancellationToken,
+}
+
+impl Drop for OpenChannel {
+    fn drop(&mut self) {
+        self.closed.cancel();
+    }
 }
 
 pub fn methods() -> MethodSet {
@@ -56,9 +69,8 @@ impl Connection {
         Self {
             gateway,
             client: None,
-            unused: HashMap::new(),
-            sessions: HashMap::new(),
-            request_bytes: HashMap::new(),
+            channels: HashMap::new(),
+            queues: Queues::default(),
             permits,
             room: session::Room::default(),
         }
@@ -77,21 +89,18 @@ impl Connection {
     }
 
     fn count_request(&mut self, channel: ChannelId, bytes: usize) -> Result<(), Error> {
-        if !self.unused.contains_key(&channel) && !self.sessions.contains_key(&channel) {
-            return Ok(());
-        }
-        let total = self.request_bytes.entry(channel).or_default();
-        *total += bytes + REQUEST_OVERHEAD_BYTES;
-        if *total <= REQUEST_BYTES_MAX { Ok(()) } else { Err(Error::Disconnect) }
+        let Some(open) = self.channels.get_mut(&channel) else { return Ok(()) };
+        open.request_bytes += bytes + REQUEST_OVERHEAD_BYTES;
+        if open.request_bytes <= REQUEST_BYTES_MAX { Ok(()) } else { Err(Error::Disconnect) }
     }
 
     /// Refuses a request to run something other than SFTP. Some clients wait for the end of the channel even then.
     fn refuse_program(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), Error> {
         session.channel_failure(channel)?;
-        if self.unused.remove(&channel).is_none() {
+        if self.channels.get(&channel).is_none_or(|open| open.unused.is_none()) {
             return Ok(());
         }
-        self.request_bytes.remove(&channel);
+        self.channels.remove(&channel);
         session.close(channel)
     }
 }
@@ -123,7 +132,22 @@ impl Handler for Connection {
         reply: ChannelOpenHandle,
         _session: &mut Session,
     ) -> Result<(), Error> {
-        self.unused.insert(channel.id(), channel);
+        let memory = &self.client.as_ref().ok_or(Error::Inconsistent)?.memory;
+        let Ok(queue) = self.queues.add(memory).await else {
+            reply.reject(ChannelOpenFailure::ResourceShortage).await;
+            return Ok(());
+        };
+        let id = channel.id();
+        let weak = Arc::downgrade(&queue);
+        let open = OpenChannel {
+            unused: Some((channel, queue)),
+            queue: weak,
+            request_bytes: 0,
+            closed: CancellationToken::new(),
+        };
+        // russh does not report the end of a channel that its session has closed.
+        self.channels.retain(|_, other| other.queue.strong_count() > 0);
+        self.channels.insert(id, open);
         reply.accept().await;
         Ok(())
     }
@@ -134,26 +158,70 @@ impl Handler for Connection {
         let ("sftp", Some(client), Ok(permit)) = (name, self.client.clone(), permit) else {
             return self.refuse_program(id, session);
         };
-        let Some(channel) = self.unused.remove(&id) else { return session.channel_failure(id) };
-        let closed = CancellationToken::new();
-        self.sessions.insert(id, closed.clone().drop_guard());
+        let Some(open) = self.channels.get_mut(&id) else { return session.channel_failure(id) };
+        let Some((channel, queue)) = open.unused.take() else { return session.channel_failure(id) };
+        let closed = open.closed.clone();
         let connection = session.handle();
         let room = self.room.clone();
         spawn(async move {
-            session::run(client, room, channel, connection, closed).await;
+            session::run(client, room, channel, queue, connection, closed).await;
             drop(permit);
         });
         session.channel_success(id)
     }
 
     async fn channel_close(&mut self, channel: ChannelId, _session: &mut Session) -> Result<(), Error> {
-        self.unused.remove(&channel);
-        self.sessions.remove(&channel);
-        self.request_bytes.remove(&channel);
+        self.channels.remove(&channel);
         Ok(())
     }
 
+    async fn data(&mut self, _channel: ChannelId, data: &[u8], _session: &mut Session) -> Result<(), Error> {
+        self.queues.note_data(data.len());
+        Ok(())
+    }
+
+    fn adjust_window(&mut self, _channel: ChannelId, current: u32) -> u32 {
+        self.client.as_ref().map_or(current, |client| self.queues.window_bytes(&client.memory))
+    }
+
+    async fn window_adjusted(&mut self, channel: ChannelId, _bytes: u32, _session: &mut Session) -> Result<(), Error> {
+        let queue = self.channels.get(&channel).and_then(|open| open.queue.upgrade());
+        let (Some(client), Some(queue)) = (&self.client, queue) else { return Ok(()) };
+        queue.note_queued(&client.memory).await.map_err(|_| Error::Disconnect)
+    }
+
+    async fn channel_eof(&mut self, channel: ChannelId, _session: &mut Session) -> Result<(), Error> {
+        self.count_request(channel, 0)
+    }
+
+    async fn extended_data(
+        &mut self,
+        channel: ChannelId,
+        _code: u32,
+        data: &[u8],
+        _session: &mut Session,
+    ) -> Result<(), Error> {
+        self.count_request(channel, data.len())
+    }
+
+    async fn agent_request(&mut self, channel: ChannelId, _session: &mut Session) -> Result<bool, Error> {
+        self.count_request(channel, 0).map(|()| false)
+    }
+
+    async fn window_change_request(
+        &mut self,
+        channel: ChannelId,
+        _columns: u32,
+        _rows: u32,
+        _width: u32,
+        _height: u32,
+        _session: &mut Session,
+    ) -> Result<(), Error> {
+        self.count_request(channel, 0)
+    }
+
     async fn shell_request(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), Error> {
+        self.count_request(channel, 0)?;
         self.refuse_program(channel, session)
     }
 

@@ -5,9 +5,9 @@ mod drive;
 
 use axum::body::Body;
 use futures::future::BoxFuture;
-use http::Response;
-use http::header::{IF_MATCH, IF_NONE_MATCH};
+use http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
 use http::request::Builder;
+use http::{HeaderMap, Response};
 use onggi_drive::compat::webdav::by_path::{EntryPages, PathAccess};
 use onggi_s3::RequestInfo;
 use onggi_s3::request_body::Incoming;
@@ -75,7 +75,8 @@ pub trait Store: Send + Sync {
     /// Fails if it is already known that no file can be written here. Returns what is here, if the client may see it.
     fn check_write<'a>(&'a self, path: &'a Path) -> Outcome<'a, Option<FileInfo>>;
 
-    fn write<'a>(&'a self, path: &'a Path, file: NewFile, body: Incoming) -> Outcome<'a, ()>;
+    /// Returns the ETag of the new version.
+    fn write<'a>(&'a self, path: &'a Path, file: NewFile, body: Incoming) -> Outcome<'a, String>;
 
     /// Does nothing for a folder, which has no time of its own.
     fn set_modified<'a>(&'a self, path: &'a Path, seconds: u64) -> Outcome<'a, ()>;
@@ -96,6 +97,10 @@ pub fn open(apis: Apis, info: RequestInfo, login: &SshLogin, principal: Principa
         SshLogin::Person { device, .. } => Box::new(PathAccess::new(apis.drive, Actor::new(principal, device.clone()))),
         SshLogin::Key(_) => Box::new(Buckets { apis, info, principal }),
     }
+}
+
+fn etag_from_headers(headers: &HeaderMap) -> String {
+    headers.get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or("").to_owned()
 }
 
 impl Expected {

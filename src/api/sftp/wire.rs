@@ -105,6 +105,13 @@ pub enum Request {
     Limits,
 }
 
+impl Request {
+    /// Returns whether the request is of no use to a client that has gone.
+    pub fn needs_reply(&self) -> bool {
+        matches!(self, Self::Read { .. } | Self::Open(..) | Self::OpenFolder(_) | Self::ReadFolder(_))
+    }
+}
+
 pub enum Reply {
     Done,
     EndOfFile,
@@ -229,9 +236,10 @@ impl Fields {
     }
 }
 
-/// Appends the reply to `INIT`.
-pub fn write_version(out: &mut Vec<u8>) {
-    write_packet(out, VERSION, 3, |out| {
+/// Appends the reply to the packet `INIT`. It names the client's version if that is older, because the later ones only add to it.
+pub fn write_version(out: &mut Vec<u8>, init: Bytes) {
+    let (version, _) = parse(init);
+    write_packet(out, VERSION, version.min(3), |out| {
         for (name, version) in EXTENSIONS {
             put_string(out, name);
             put_string(out, version);

@@ -52,11 +52,6 @@ impl SessionMemory {
 }
 
 impl SessionCharge {
-    /// Adds another charge of the same connection.
-    pub fn join(&mut self, other: Self) {
-        self.0.join(other.0);
-    }
-
     /// Corrects the charge to what is in memory by now.
     pub fn resize(&mut self, bytes: usize) {
         match (bytes as u64).checked_sub(self.0.amount()) {

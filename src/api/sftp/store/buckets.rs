@@ -7,7 +7,7 @@ mod kept;
 mod rename;
 
 use axum::body::Body;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, IF_MATCH, LAST_MODIFIED, RANGE};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, IF_MATCH, LAST_MODIFIED, RANGE};
 use http::request::Builder;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use onggi_cluster::metadata::object::query::ObjectPage;
@@ -25,7 +25,7 @@ use onggi_services::{BucketName, Principal};
 use crate::call::Apis;
 use crate::failure::{Code, Failure, Result};
 use crate::path::{self, Path};
-use crate::store::{Cursor, Expected, FileInfo, NewFile, Outcome, Page, Space, Store};
+use crate::store::{Cursor, Expected, FileInfo, NewFile, Outcome, Page, Space, Store, etag_from_headers};
 
 const MODIFIED: &str = "mtime";
 const MODIFIED_HEADER: &str = "x-amz-meta-mtime";
@@ -46,7 +46,8 @@ struct Place {
 
 impl Place {
     fn new(path: &Path) -> Result<Self> {
-        let Some((bucket, names)) = path.names().split_first() else { return Err(Failure::is_a_folder()) };
+        let names = path.names();
+        let Some((bucket, names)) = names.split_first() else { return Err(Failure::is_a_folder()) };
         let name = BucketName::parse(bucket)
             .map_err(|_| Failure::new(StatusCode::NOT_FOUND, "no bucket can have this name"))?;
         Ok(Self { bucket: bucket.clone(), key: names.join("/"), is_drive: name.is_drive() })
@@ -93,7 +94,7 @@ fn info_from_headers(headers: &HeaderMap) -> FileInfo {
         is_folder: false,
         bytes: text(CONTENT_LENGTH.as_str()).and_then(|bytes| bytes.parse().ok()).unwrap_or(0),
         modified_seconds: text(MODIFIED_HEADER).and_then(parse_seconds).or(stored).unwrap_or(0),
-        etag: text(ETAG.as_str()).unwrap_or("").to_owned(),
+        etag: etag_from_headers(headers),
     }
 }
 
@@ -266,7 +267,7 @@ impl Store for Buckets {
         })
     }
 
-    fn write<'a>(&'a self, path: &'a Path, file: NewFile, body: Incoming) -> Outcome<'a, ()> {
+    fn write<'a>(&'a self, path: &'a Path, file: NewFile, body: Incoming) -> Outcome<'a, String> {
         let body = RequestBody::new(body, BodyIntegrity::Unsigned);
         Box::pin(async move {
             let place = Place::for_file(path)?;
@@ -284,7 +285,7 @@ impl Store for Buckets {
             } else if let Some(media_type) = mime_guess::from_path(&place.key).first_raw() {
                 request = request.header(CONTENT_TYPE, media_type);
             }
-            self.send_body(request, body).await.map(drop)
+            Ok(etag_from_headers(self.send_body(request, body).await?.headers()))
         })
     }
 

@@ -11,7 +11,7 @@ use onggi_s3::request_body::Incoming;
 
 use crate::failure::{Failure, Result};
 use crate::path::Path;
-use crate::store::{Cursor, FileInfo, NewFile, Outcome, Page, Space, Store};
+use crate::store::{Cursor, FileInfo, NewFile, Outcome, Page, Space, Store, etag_from_headers};
 
 impl From<PathEntry> for FileInfo {
     fn from(entry: PathEntry) -> Self {
@@ -38,7 +38,7 @@ async fn send(drive: &PathAccess, request: Builder, body: Body) -> Result<Respon
 }
 
 async fn existing(drive: &PathAccess, path: &Path) -> Result<PathEntry> {
-    drive.entry(path.names()).await?.ok_or_else(Failure::not_found)
+    drive.entry(&path.names()).await?.ok_or_else(Failure::not_found)
 }
 
 /// Moves an entry to the trash, unless it has changed since it was seen.
@@ -59,7 +59,7 @@ impl Store for PathAccess {
         Box::pin(async move {
             let mut pages = match cursor {
                 Some(Cursor::Drive(pages)) => pages,
-                _ => self.children(path.names()).await?,
+                _ => self.children(&path.names()).await?,
             };
             let Some(entries) = pages.try_next().await? else { return Ok(Page { entries: Vec::new(), next: None }) };
             let entries = entries.into_iter().map(|entry| (entry.name.clone(), entry.into())).collect();
@@ -73,10 +73,10 @@ impl Store for PathAccess {
     }
 
     fn check_write<'a>(&'a self, path: &'a Path) -> Outcome<'a, Option<FileInfo>> {
-        Box::pin(async move { Ok(self.check_upload(path.names()).await?.map(FileInfo::from)) })
+        Box::pin(async move { Ok(self.check_upload(&path.names()).await?.map(FileInfo::from)) })
     }
 
-    fn write<'a>(&'a self, path: &'a Path, file: NewFile, body: Incoming) -> Outcome<'a, ()> {
+    fn write<'a>(&'a self, path: &'a Path, file: NewFile, body: Incoming) -> Outcome<'a, String> {
         let mut request = file.expected.add_to(request("PUT", path));
         if let Some(bytes) = file.bytes {
             request = request.header(CONTENT_LENGTH, bytes);
@@ -85,11 +85,11 @@ impl Store for PathAccess {
             request = request.header("x-oc-mtime", seconds);
         }
         let body = Body::new(body);
-        Box::pin(async move { send(self, request, body).await.map(drop) })
+        Box::pin(async move { Ok(etag_from_headers(send(self, request, body).await?.headers())) })
     }
 
     fn set_modified<'a>(&'a self, path: &'a Path, seconds: u64) -> Outcome<'a, ()> {
-        Box::pin(async move { Ok(self.set_time(path.names(), seconds * 1000).await?) })
+        Box::pin(async move { Ok(self.set_time(&path.names(), seconds * 1000).await?) })
     }
 
     fn make_folder<'a>(&'a self, path: &'a Path) -> Outcome<'a, ()> {
@@ -126,7 +126,7 @@ impl Store for PathAccess {
                 return Ok(());
             }
             // The target is the source itself if only the case of the name changes.
-            let target = self.entry(to.names()).await?.filter(|target| target.etag != source.etag);
+            let target = self.entry(&to.names()).await?.filter(|target| target.etag != source.etag);
             match &target {
                 Some(_) if !replaces => return Err(Failure::exists()),
                 Some(target) if target.is_folder != source.is_folder => return Err(Failure::exists()),
@@ -141,7 +141,7 @@ impl Store for PathAccess {
 
     fn space<'a>(&'a self, path: &'a Path) -> Outcome<'a, Space> {
         Box::pin(async move {
-            let (used_bytes, quota_bytes) = self.usage_and_quota(path.names()).await?;
+            let (used_bytes, quota_bytes) = self.usage_and_quota(&path.names()).await?;
             Ok(Space { used_bytes, quota_bytes })
         })
     }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{Method, Response};
-use onggi_admission::Overload;
 use onggi_admission::ticket::{self, Reservation};
+use onggi_admission::{Overload, SessionCharge};
 use onggi_s3::request_body::Incoming;
 use onggi_tasks::{Task, spawn};
 use tokio::sync::{mpsc, oneshot};
@@ -18,6 +18,7 @@ use crate::client::{Client, Operation};
 use crate::failure::{Failure, Result};
 use crate::path::Path;
 use crate::store::{NewFile, Store};
+use crate::wire::PACKET_BYTES_MAX;
 use crate::writer::WINDOW_BYTES;
 
 /// The pieces between the session and the store, so that both work at the same time.
@@ -31,17 +32,18 @@ type Reserving = BoxFuture<'static, std::result::Result<Reservation, Overload>>;
 pub struct Upload {
     pieces: mpsc::Sender<Option<Bytes>>,
     /// `None` once its result has been returned.
-    task: Option<Task<Result<()>>>,
+    task: Option<Task<Result<String>>>,
     reserving: Option<oneshot::Receiver<Reserving>>,
     _window: Option<Reservation>,
+    _memory: SessionCharge,
 }
 
-/// Stores a file whose contents are all known.
-pub async fn put_whole(client: &Client, path: &Path, file: NewFile, contents: Bytes) -> Result<()> {
+/// Stores a file whose contents are all known. Returns its ETag.
+pub async fn put_whole(client: &Client, path: &Path, file: NewFile, contents: Bytes) -> Result<String> {
     let body = if contents.is_empty() { UploadBody::Ended } else { UploadBody::Whole(contents) };
     let own_path = path.clone();
     let work = move |store: Box<dyn Store>, body: Incoming| put(store, own_path, file, body);
-    client.transfer(WRITE, path, body, work).await.map(drop)
+    Ok(client.transfer(WRITE, path, body, work).await?.0)
 }
 
 fn put(
@@ -49,15 +51,16 @@ fn put(
     path: Path,
     file: NewFile,
     body: Incoming,
-) -> BoxFuture<'static, Result<((), Response<Body>)>> {
+) -> BoxFuture<'static, Result<(String, Response<Body>)>> {
     Box::pin(async move {
-        store.write(&path, file, body).await?;
-        Ok(((), Response::default()))
+        let etag = store.write(&path, file, body).await?;
+        Ok((etag, Response::default()))
     })
 }
 
 impl Upload {
-    pub fn start(client: Client, path: Path, file: NewFile) -> Self {
+    pub async fn start(client: Client, path: Path, file: NewFile) -> Result<Self> {
+        let memory = client.memory.take(QUEUED_PIECES_MAX * PACKET_BYTES_MAX).await?;
         let (pieces, receiver) = mpsc::channel(QUEUED_PIECES_MAX);
         let (lend, reserving) = oneshot::channel::<Reserving>();
         let own_path = path.clone();
@@ -66,8 +69,8 @@ impl Upload {
             put(store, own_path, file, body)
         };
         let body = UploadBody::Streamed(receiver);
-        let task = spawn(async move { client.transfer(WRITE, &path, body, work).await.map(drop) });
-        Self { pieces, task: Some(task), reserving: Some(reserving), _window: None }
+        let task = spawn(async move { client.transfer(WRITE, &path, body, work).await.map(|(etag, _)| etag) });
+        Ok(Self { pieces, task: Some(task), reserving: Some(reserving), _window: None, _memory: memory })
     }
 
     pub async fn send(&mut self, piece: Bytes) -> Result<()> {
@@ -82,8 +85,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Commits the file.
-    pub async fn finish(mut self) -> Result<()> {
+    /// Commits the file, and returns its ETag.
+    pub async fn finish(mut self) -> Result<String> {
         // If the upload has already failed, its result says why.
         let _ = self.pieces.send(None).await;
         self.result().await
@@ -94,7 +97,7 @@ impl Upload {
         self.result().await.err().unwrap_or_else(Failure::unavailable)
     }
 
-    async fn result(&mut self) -> Result<()> {
+    async fn result(&mut self) -> Result<String> {
         let task = self.task.take().ok_or_else(Failure::unavailable)?;
         task.await.map_err(|_| Failure::unavailable())?
     }
