@@ -2,6 +2,7 @@
 //! (docs/files/sharing.md). It validates the text and orders the steps. The cluster's `apply` decides who may change
 //! which comment, and `mentions` decides who is notified.
 
+pub(super) mod mention_text;
 mod mentions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -171,7 +172,7 @@ fn validate_text(text: &str) -> Result<String> {
             Reason::CommentHasControlCharacter.message("a comment must not contain control characters"),
         ));
     }
-    if mentions::mentioned_words(&text).len() > MENTIONS_MAX {
+    if mention_text::mentions(&text, |_| false).len() > MENTIONS_MAX {
         return Err(ShareError::Invalid(
             Reason::TooManyMentions { max: MENTIONS_MAX }.message("a comment can mention at most 20 people"),
         ));

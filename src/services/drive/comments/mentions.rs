@@ -8,26 +8,20 @@ use std::collections::HashSet;
 use futures::future::try_join_all;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::{self, UserRecord, team};
-use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::comments::{CommentChange, CommentRecord, MENTIONS_MAX};
 
+use super::mention_text::{self, Mention};
 use super::{CommentService, File};
 use crate::accounts::user_name;
 use crate::drive::actor::Actor;
-use crate::drive::name::{folded, normalize_part};
+use crate::drive::name::folded;
 use crate::drive::shares::{Result, ShareError, SharedRoot};
 use crate::mail::Notice;
 use crate::{Error, Principal};
 
 const SUGGESTIONS_MAX: usize = 20;
-
-/// What Korean and Japanese attach to a name. Anything may follow these, as in `님에게` or `한테는`.
-const OPEN_ENDINGS: [&str; 11] = ["님", "씨", "께", "에게", "한테", "이랑", "さん", "さま", "様", "くん", "ちゃん"];
-/// Korean particles that count only if nothing follows them, because they are also syllables of names.
-const PARTICLES: [&str; 15] =
-    ["이", "가", "은", "는", "을", "를", "의", "과", "와", "도", "만", "랑", "아", "야", "하고"];
 
 impl CommentService {
     /// Returns some other users who see the file, and whose names begin with the text, whatever its case.
@@ -120,20 +114,16 @@ impl CommentService {
 
     /// Returns each mentioned name, with its user if there is one.
     async fn mentioned(&self, text: &str) -> Result<Vec<(String, Option<UserRecord>)>> {
-        let typed: Vec<String> = mentioned_words(text).into_iter().map(str::to_owned).collect();
-        if typed.is_empty() {
+        if mention_text::mentions(text, |_| false).is_empty() {
             return Ok(Vec::new());
         }
+        let text = text.to_owned();
         let read = self.drive.metadata.read_system(move |view| {
             let users = account::space::people(view)?;
             let keys: HashSet<String> = users.iter().map(|user| user_name::key(&user.name)).collect();
-            let mut found = Vec::with_capacity(typed.len());
-            for word in &typed {
-                let name = possible_names(word).into_iter().find(|name| keys.contains(&user_name::key(name)));
-                let user = name.and_then(|name| find_user(&users, &name));
-                found.push((trim_punctuation(word).to_owned(), user));
-            }
-            Ok(found)
+            let mentions = mention_text::mentions(&text, |name| keys.contains(&user_name::key(name)));
+            let with_user = |Mention { word, name }| (word, name.and_then(|name| find_user(&users, &name)));
+            Ok(mentions.into_iter().map(with_user).collect::<Vec<(String, Option<UserRecord>)>>())
         });
         Ok(read.await?)
     }
@@ -179,89 +169,9 @@ fn find_user(users: &[UserRecord], name: &str) -> Option<UserRecord> {
     user_name::find_by_name(users.iter().collect::<Vec<&UserRecord>>(), name, |user| user.name.as_str()).cloned()
 }
 
-/// Returns the names that a mentioned word may stand for, longest first: the word itself, and the word without an
-/// ending such as `님` or `에게`.
-fn possible_names(word: &str) -> Vec<String> {
-    let trimmed = normalize_part(trim_punctuation(word)).name;
-    let mut names = Vec::new();
-    for (at, _) in trimmed.char_indices().skip(1).take(USER_NAME_CHARACTERS) {
-        let (name, ending) = trimmed.split_at(at);
-        // These scripts put no space after a word in another script.
-        let changes_script = ending.starts_with(is_east_asian) && !name.ends_with(is_east_asian);
-        if changes_script || PARTICLES.contains(&ending) || OPEN_ENDINGS.iter().any(|open| ending.starts_with(open)) {
-            names.push(name.to_owned());
-        }
-    }
-    names.extend([trimmed, word.to_owned()]);
-    names.reverse();
-    names
-}
-
-/// Returns whether a character is Hangul, kana or a Chinese character.
-fn is_east_asian(c: char) -> bool {
-    matches!(c, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7a3}')
-}
-
-/// Returns the distinct words that follow an `@` at the start of a word. Like user names, they may contain `@`. The
-/// scan stops at the first word beyond `MENTIONS_MAX`.
-pub(super) fn mentioned_words(text: &str) -> Vec<&str> {
-    let is_name_char = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
-    let mut found = Vec::<&str>::new();
-    let mut end = 0;
-    for (at, _) in text.match_indices('@') {
-        if at < end || text[..at].ends_with(char::is_alphanumeric) {
-            continue;
-        }
-        let word = text[at + 1..].split(|c: char| !is_name_char(c)).next().unwrap_or_default();
-        end = at + 1 + word.len();
-        if !trim_punctuation(word).is_empty()
-            && !found.iter().any(|known| user_name::is_same(trim_punctuation(known), trim_punctuation(word)))
-        {
-            found.push(word);
-        }
-        if found.len() > MENTIONS_MAX {
-            break;
-        }
-    }
-    found
-}
-
-/// Removes trailing punctuation that more likely belongs to the sentence than to the name.
-fn trim_punctuation(word: &str) -> &str {
-    word.trim_end_matches(['.', '-', '@'])
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{EntryId, SharedRoot, UserId, mentioned_words, page_address, possible_names, trim_punctuation};
-
-    #[test]
-    fn an_ending_is_not_part_of_the_name() {
-        for (word, name) in
-            [("지우님", "지우"), ("지우님께.", "지우"), ("지우가", "지우"), ("ben에게", "ben"), ("benさん", "ben")]
-        {
-            assert!(possible_names(word).iter().any(|possible| possible == name), "{word}");
-        }
-        for word in ["지우개", "benjamin", "지우이야기"] {
-            assert_eq!(possible_names(word), [word, word]);
-        }
-    }
-
-    #[test]
-    fn a_mention_begins_a_word_and_ends_before_punctuation() {
-        for (text, expected) in [
-            ("@ana, ask (@ben) or @ana.", "ana ben"),
-            ("ask @Ana... @ana/@ben\n@민수 님", "Ana ben 민수"),
-            ("@ana@example.com's and @j.r-x", "ana@example.com j.r-x"),
-            ("write to ana@example.com @ noon @. @@", ""),
-        ] {
-            assert_eq!(
-                mentioned_words(text).into_iter().map(trim_punctuation).collect::<Vec<_>>().join(" "),
-                expected,
-                "{text}"
-            );
-        }
-    }
+    use super::{EntryId, SharedRoot, UserId, page_address};
 
     /// tests/console/browser/comments.test.mjs opens such addresses.
     #[test]

@@ -18,8 +18,10 @@ use onggi_cluster::metadata::view::MetadataView;
 
 use super::{Result, ShareService};
 use crate::Error;
+use crate::accounts::user_name;
 use crate::drive::activity::has_star_of;
 use crate::drive::actor::{Actor, Member, TreeScope};
+use crate::drive::comments::mention_text;
 use crate::drive::entries::Entry;
 
 /// The most drives that are read concurrently, and for one page of stars.
@@ -193,8 +195,10 @@ impl ShareService {
             }
             Ok(rows)
         });
+        let name = places.any_actor().user_name();
         let mut rows = Vec::new();
         for (mention, visible) in read.await?.unwrap_or_default() {
+            let visible = visible.filter(|(_, comment)| still_mentions(comment, name));
             let found = visible.map(|(file, comment)| FoundMention { file: places.placed(file), comment });
             rows.push((MentionPosition { owner, mention }, found));
         }
@@ -246,6 +250,14 @@ impl MentionPosition {
         let bound = if owner < self.owner { u64::MAX } else { 0 };
         Mention { time_ms: self.mention.time_ms, file: EntryId(bound), number: bound }
     }
+}
+
+/// Returns false if an edit has removed the mention of which the user was notified.
+fn still_mentions(comment: &CommentRecord, user: &str) -> bool {
+    comment.edited_ms.is_none()
+        || mention_text::mentions(&comment.text, |name| user_name::is_same(name, user))
+            .iter()
+            .any(|mention| mention.name.is_some())
 }
 
 /// Finds an entry through the first of the memberships that shows it. `None` stands for the owner.
