@@ -10,6 +10,7 @@ use onggi_services::drive::actor::Actor;
 use onggi_services::drive::attributes::Attributes;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::Item;
+use onggi_services::drive::shares::is_visitor;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -58,6 +59,9 @@ pub struct FileJson {
     /// `true` if the author's account was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author_deleted: Option<bool>,
+    /// `true` if a visitor of a link wrote it. `author` is then the owner of the link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by_visitor: Option<bool>,
     pub device: String,
     /// The number of revisions, including the current one.
     pub revisions: u64,
@@ -107,6 +111,9 @@ pub struct RevisionJson {
     /// `true` if the author's account was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author_deleted: Option<bool>,
+    /// `true` if a visitor of a link wrote it. `author` is then the owner of the link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by_visitor: Option<bool>,
     pub device: String,
     /// `upload`, `copy` or `restore`.
     pub reason: &'static str,
@@ -171,6 +178,7 @@ impl EntryJson {
                     device: head.author.device.clone(),
                     revisions: file.revisions + 1,
                     author_deleted: None,
+                    by_visitor: is_visitor(&head.author).then_some(true),
                     comments: None,
                 }))
             }
@@ -200,6 +208,7 @@ impl RevisionJson {
             private: Attributes::from_revision(revision).private,
             author: author(actor, &revision.author),
             author_deleted: None,
+            by_visitor: is_visitor(&revision.author).then_some(true),
             device: revision.author.device.clone(),
             reason: match revision.origin.reason() {
                 RevisionReason::Upload => "upload",

@@ -413,6 +413,8 @@ pub struct File {
     pub author: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub author_deleted: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_visitor: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comments: Option<u64>,
 }
@@ -454,6 +456,8 @@ pub struct Revision {
     pub author: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub author_deleted: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_visitor: bool,
     pub device: String,
     pub reason: String,
     pub label: String,

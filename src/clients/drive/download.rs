@@ -126,9 +126,22 @@ async fn revision(client: &DriveClient, file: File, rev: String) -> Result<File>
         content_hash,
         author,
         author_deleted,
+        by_visitor,
         ..
     } = found;
-    Ok(File { rev, size, modified, client_modified, executable, private, content_hash, author, author_deleted, ..file })
+    Ok(File {
+        rev,
+        size,
+        modified,
+        client_modified,
+        executable,
+        private,
+        content_hash,
+        author,
+        author_deleted,
+        by_visitor,
+        ..file
+    })
 }
 
 /// Returns the local path of an entry, which is always inside `to`.

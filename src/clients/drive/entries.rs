@@ -75,7 +75,7 @@ pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool)
         Entry::File(file) => vec![
             output::bytes(file.size),
             file.modified.clone(),
-            if file.author_deleted { deleted_user() } else { file.author.clone() },
+            author_label(&file.author, file.author_deleted, file.by_visitor),
             file.comments.map(|count| count.to_string()).unwrap_or_default(),
             file.rev.clone(),
             file.path.clone(),
@@ -97,6 +97,16 @@ pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool)
     );
     print!("{}", output::table(&headings, &rows));
     Ok(())
+}
+
+fn author_label(author: &str, is_deleted: bool, is_visitor: bool) -> String {
+    if is_visitor {
+        pick("(link visitor)", "(링크 방문자)").to_owned()
+    } else if is_deleted {
+        deleted_user()
+    } else {
+        author.to_owned()
+    }
 }
 
 fn deleted_user() -> String {
@@ -289,7 +299,7 @@ pub async fn list_revisions(client: &DriveClient, path: &str, limit: u32, json: 
             revision.rev.clone(),
             output::bytes(revision.size),
             revision.modified.clone(),
-            if revision.author_deleted { deleted_user() } else { revision.author.clone() },
+            author_label(&revision.author, revision.author_deleted, revision.by_visitor),
             revision.device.clone(),
             reason.to_owned(),
             mark.to_owned(),

@@ -33,6 +33,7 @@ use crate::short_cache::ShortCache;
 
 pub use link_access::LinkAccess;
 pub use link_access::LinkUpload;
+pub use link_access::is_visitor;
 pub(crate) use link_token::ShareKey;
 pub use links::{LinkTerms, OwnedLink, OwnedLinkPage};
 pub use members::{FolderMember, SharedRoot, SharedWithMe};

@@ -15,7 +15,7 @@ use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::Error;
 use onggi_services::drive::activity::{ActivityItem, ActivityPage};
-use onggi_services::drive::shares::StarPosition;
+use onggi_services::drive::shares::{StarPosition, is_visitor};
 
 const PAGE_ENTRIES: usize = 100;
 const PAGE_ENTRIES_MAX: usize = 2000;
@@ -51,6 +51,9 @@ struct EventJson {
     former_name: Option<String>,
     /// `null` for a new folder, and if the account was deleted.
     author: Option<String>,
+    /// `true` if a visitor of a link did it. `author` is then the owner of the link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by_visitor: Option<bool>,
     device: Option<String>,
 }
 
@@ -99,7 +102,8 @@ pub async fn activity(
         let author = by.as_ref().and_then(|by| names.get(&by.user).cloned());
         let time = text_form::time(time_ms);
         let entry = EntryJson::from_item(&actor, &item);
-        EventJson { action, time, entry, former_name, author, device: by.map(|by| by.device) }
+        let by_visitor = by.as_ref().is_some_and(is_visitor).then_some(true);
+        EventJson { action, time, entry, former_name, author, by_visitor, device: by.map(|by| by.device) }
     };
     Ok(Json(ActivityJson { events: items.into_iter().map(event).collect(), cursor: next.map(|seq| seq.to_string()) }))
 }

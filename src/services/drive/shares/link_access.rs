@@ -6,7 +6,7 @@ use onggi_cluster::id::{LinkId, UploadId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer;
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::{LinkRecord, LinkRole, SessionKind, TreePath};
+use onggi_cluster::metadata::tree::{Author, LinkRecord, LinkRole, SessionKind, TreePath};
 use onggi_formats::reason::Reason;
 use subtle::ConstantTimeEq;
 
@@ -26,6 +26,11 @@ use crate::{CredentialCheck, Error, Principal};
 
 /// Name of the device in the history.
 const DEVICE: &str = "share link";
+
+/// Returns whether a visitor of a link has made a change. Its author is then the owner of the link.
+pub fn is_visitor(author: &Author) -> bool {
+    author.device == DEVICE
+}
 
 /// An authentic and valid link, whose password was not checked yet.
 pub(super) struct OpenedLink {
