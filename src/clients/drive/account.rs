@@ -146,7 +146,7 @@ pub async fn show(client: &DriveClient, json: bool) -> Result<()> {
     let bytes = |name: &str| output::bytes(account["quota"][name].as_u64().unwrap_or(0));
     println!(
         "{}",
-        say!("{} at {}", "{} (서버 {})", account["user"].as_str().unwrap_or(client.user()), client.endpoint())
+        say!("{} at {}", "{} (서버 {})", account["display_name"].as_str().unwrap_or(client.user()), client.endpoint())
     );
     println!(
         "{}",

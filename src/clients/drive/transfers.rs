@@ -36,7 +36,8 @@ pub async fn list(client: &DriveClient, json: bool) -> Result<()> {
             None if transfer["state"] == "copying" => bar(transfer),
             None => state_in_words(&text(&transfer["state"])).to_owned(),
         };
-        let [id, from, to, name] = ["id", "from", "to", "name"].map(|field| text(&transfer[field]));
+        let [id, name] = ["id", "name"].map(|field| text(&transfer[field]));
+        let [from, to] = ["from", "to"].map(|side| owner_title(transfer, side));
         vec![id, from, to, output::bytes(transfer["bytes"].as_u64().unwrap_or(0)), state, name]
     };
     let rows: Vec<Vec<String>> = transfers.iter().map(row).collect();
@@ -46,6 +47,11 @@ pub async fn list(client: &DriveClient, json: bool) -> Result<()> {
     );
     print!("{}", output::table(&headings, &rows));
     Ok(())
+}
+
+/// Returns the title of the owner on the side `from` or `to`. Older servers send only the name.
+fn owner_title(transfer: &Value, side: &str) -> String {
+    text(transfer.get(format!("{side}_title")).unwrap_or(&transfer[side]))
 }
 
 fn state_in_words(state: &str) -> &str {
@@ -90,7 +96,8 @@ async fn wait_for_transfer(client: &DriveClient, mut transfer: Value, json: bool
             .context(pick("the server no longer lists the transfer", "서버의 목록에 이 넘기기가 더 이상 없습니다"))?;
     }
     line.end();
-    let [id, state, to, name] = ["id", "state", "to", "name"].map(|field| text(&transfer[field]));
+    let [id, state, name] = ["id", "state", "name"].map(|field| text(&transfer[field]));
+    let to = owner_title(&transfer, "to");
     let sentence = match state.as_str() {
         "offered" => say!(
             "{name} was offered to {to}, who can run `onggi drive accept {id}`",

@@ -162,7 +162,8 @@ impl IdentityService {
 
     pub async fn create_user(&self, user: NewUser) -> Result<UserId> {
         let NewUser { name, admin, quota_bytes } = user;
-        if self.name_exists_in_other_case(&name).await? {
+        let wanted = name.clone();
+        if self.metadata.read_system(move |view| user_name::is_taken_otherwise(view, &wanted)).await? {
             return Err(Error::Refused(Refusal::UserExists));
         }
         match self.commit(SystemChange::CreateUser { name, admin, quota_bytes }).await? {

@@ -35,3 +35,9 @@ pub(crate) fn exists_in_other_spelling(view: &dyn MetadataView, name: &str) -> o
     let wanted = key(name);
     Ok(query::user_by_name(view, name)?.is_none() && query::users(view)?.iter().any(|user| key(&user.name) == wanted))
 }
+
+/// Returns whether a name is taken in a way that the command which creates a user or a space cannot see: in another
+/// spelling, or as the title of a space.
+pub(crate) fn is_taken_otherwise(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
+    Ok(exists_in_other_spelling(view, name)? || find_space(view, name)?.is_some())
+}

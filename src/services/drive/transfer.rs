@@ -53,6 +53,9 @@ pub struct Transfer {
     /// The names of the owners; empty for a deleted user.
     pub from: String,
     pub to: String,
+    /// The titles of those owners that are renamed spaces.
+    pub from_title: Option<String>,
+    pub to_title: Option<String>,
     /// What has been copied.
     pub copied: Totals,
 }
@@ -301,7 +304,14 @@ impl TransferService {
             _ => Totals::default(),
         };
         let name_of = |user: Option<UserRecord>| user.map(|user| user.name).unwrap_or_default();
-        Ok(Transfer { record: job, from: name_of(from), to: name_of(to), copied })
+        let parties = [job.from, job.to];
+        let titles = self.drive.metadata.read_system(move |view| {
+            let title_of =
+                |owner: UserId| account::space::title(view, owner).map(|title| title.map(|title| title.text));
+            Ok((title_of(parties[0])?, title_of(parties[1])?))
+        });
+        let (from_title, to_title) = titles.await?;
+        Ok(Transfer { record: job, from: name_of(from), to: name_of(to), from_title, to_title, copied })
     }
 
     /// Returns the totals of what has been copied. Returns `None` if the target's group does not answer, so that the

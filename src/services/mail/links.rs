@@ -87,7 +87,7 @@ impl MailService {
         let Invitation { user: NewUser { name, admin, quota_bytes }, address, language } = invitation;
         let typed = name.clone();
         let existing = self.metadata.read_system(move |view| {
-            let is_taken = user_name::exists_in_other_spelling(view, &typed)?;
+            let is_taken = user_name::is_taken_otherwise(view, &typed)?;
             Ok((user_name::find(view, &typed)?, is_taken))
         });
         let name = match existing.await? {

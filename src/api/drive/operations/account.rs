@@ -14,6 +14,7 @@ use crate::router::DriveApi;
 #[derive(Serialize, ToSchema)]
 pub struct AccountJson {
     user: String,
+    /// The title of a renamed space, and otherwise the name.
     display_name: String,
     quota: QuotaJson,
     /// The drive's bucket in S3.
@@ -58,10 +59,10 @@ pub async fn account(
         versions: usage.versions,
         trash: usage.trash,
     };
-    let name = actor.principal.name;
+    let display_name = api.shares().title_of(&actor.principal).await?;
     Ok(Json(AccountJson {
-        user: name.clone(),
-        display_name: name,
+        user: actor.principal.name,
+        display_name,
         quota,
         bucket: usage.bucket,
         s3: api.s3_address(&origin),

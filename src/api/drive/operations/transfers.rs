@@ -41,6 +41,9 @@ pub struct TransferJson {
     name: String,
     from: String,
     to: String,
+    /// What people call the two owners: the title of a renamed space, and otherwise the name.
+    from_title: String,
+    to_title: String,
     /// Whether the folder goes to the caller.
     incoming: bool,
     state: TransferStateJson,
@@ -232,7 +235,7 @@ impl TransferReference {
 }
 
 impl TransferJson {
-    fn new(actor: &Actor, Transfer { record, from, to, copied }: Transfer) -> Self {
+    fn new(actor: &Actor, Transfer { record, from, to, from_title, to_title, copied }: Transfer) -> Self {
         let (state, reason) = match record.state {
             TransferState::Offered => (TransferStateJson::Offered, None),
             TransferState::Copying | TransferState::WaitingForSpace => (TransferStateJson::Copying, None),
@@ -253,6 +256,8 @@ impl TransferJson {
         Self {
             id: format!("{:016x}", record.id),
             name: record.name.name,
+            from_title: from_title.unwrap_or_else(|| from.clone()),
+            to_title: to_title.unwrap_or_else(|| to.clone()),
             from,
             to,
             incoming: record.to == actor.user(),

@@ -39,9 +39,7 @@ impl ShareService {
             ));
         }
         let wanted = name.clone();
-        let is_taken = self.metadata.read_system(move |view| {
-            Ok(user_name::exists_in_other_spelling(view, &wanted)? || user_name::find_space(view, &wanted)?.is_some())
-        });
+        let is_taken = self.metadata.read_system(move |view| user_name::is_taken_otherwise(view, &wanted));
         if is_taken.await? {
             return Err(Error::Refused(Refusal::UserExists).into());
         }
