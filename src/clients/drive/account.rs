@@ -143,22 +143,25 @@ pub async fn show(client: &DriveClient, json: bool) -> Result<()> {
     if json {
         return output::print_json(&account);
     }
-    let bytes = |name: &str| output::bytes(account["quota"][name].as_u64().unwrap_or(0));
+    let number = |name: &str| account["quota"][name].as_u64().unwrap_or(0);
+    let bytes = |name: &str| output::bytes(number(name));
     println!(
         "{}",
         say!("{} at {}", "{} (서버 {})", account["display_name"].as_str().unwrap_or(client.user()), client.endpoint())
     );
-    println!(
-        "{}",
-        say!(
-            "{} used: files {}, earlier versions {}, trash {}",
-            "{} 사용: 파일 {}, 이전 버전 {}, 휴지통 {}",
-            bytes("used"),
-            bytes("live"),
-            bytes("versions"),
-            bytes("trash")
-        )
+    let mut usage = say!(
+        "{} used: files {}, earlier versions {}, trash {}",
+        "{} 사용: 파일 {}, 이전 버전 {}, 휴지통 {}",
+        bytes("used"),
+        bytes("live"),
+        bytes("versions"),
+        bytes("trash")
     );
+    let rest = number("used").saturating_sub(number("live") + number("versions") + number("trash"));
+    if rest > 0 {
+        usage += &say!(", buckets and unfinished uploads {}", ", 버킷과 끝나지 않은 업로드 {}", output::bytes(rest));
+    }
+    println!("{usage}");
     if let Some(limit) = account["quota"]["limit"].as_u64() {
         println!("{}", say!("quota {}", "할당량 {}", output::bytes(limit)));
     }

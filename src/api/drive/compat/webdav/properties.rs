@@ -77,6 +77,8 @@ pub struct PropfindRenderer {
     has_values: bool,
     /// The remaining quota, as it is reported to the client.
     available_bytes: Option<String>,
+    /// Everything that counts towards the quota. Clients add `available_bytes` to it, and show the sum as the quota.
+    used_bytes: Option<u64>,
     /// Whether the request is inside a team space. The reported quota is then that of the space.
     is_in_space: bool,
     /// The size of everything that others share with the user. Sync clients show the size of the root as the amount
@@ -422,11 +424,16 @@ impl PropfindRenderer {
         let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
         let is_in_space = request.mount.as_ref().is_some_and(|mount| mount.is_space());
         let quota_owner = if is_in_space { &request.actor } else { user };
-        let available_bytes = match quota_owner.principal.quota_bytes {
-            Some(quota) if is_named("quota-available-bytes") => {
-                let owner = request.drive.as_owner(quota_owner.clone(), MemberRole::Viewer).await?;
-                Some(quota.saturating_sub(request.drive.usage(&owner).await?.total).to_string())
-            }
+        let quota_bytes = quota_owner.principal.quota_bytes;
+        let used_bytes = if is_named("quota-used-bytes") || (quota_bytes.is_some() && is_named("quota-available-bytes"))
+        {
+            let owner = request.drive.as_owner(quota_owner.clone(), MemberRole::Viewer).await?;
+            Some(request.drive.usage(&owner).await?.total)
+        } else {
+            None
+        };
+        let available_bytes = match (quota_bytes, used_bytes) {
+            (Some(quota), Some(used)) => Some(quota.saturating_sub(used).to_string()),
             _ => is_nextcloud_client(request).then(|| UNLIMITED.to_string()),
         };
         let locks = if names.is_none() || is_named("lockdiscovery") { request.locks().await? } else { Vec::new() };
@@ -452,6 +459,7 @@ impl PropfindRenderer {
             names,
             has_values,
             available_bytes,
+            used_bytes,
             is_in_space,
             shared_bytes: 0,
             locks,
@@ -520,6 +528,9 @@ impl PropfindRenderer {
             (OWNCLOUD, "size", None) if path == "/" => (bytes + self.shared_bytes).to_string(),
             (DAV, "resourcetype", Some(_)) => String::new(),
             (DAV, "displayname", _) => name_text(own_name),
+            (DAV, "quota-used-bytes", None) if entry.record.id == EntryId::ROOT && (is_own || self.is_in_space) => {
+                self.used_bytes.unwrap_or(bytes).to_string()
+            }
             (DAV, "getcontentlength", Some(_)) | (DAV, "quota-used-bytes", None) | (OWNCLOUD, "size", _) => {
                 bytes.to_string()
             }
