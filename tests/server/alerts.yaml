@@ -16,6 +16,7 @@ tests:
       - { series: 'onggi_clock_ahead_seconds{instance="n1"}', values: "0x60" }
       - { series: 'onggi_certificate_end_seconds{instance="n1"}', values: "2592000x60" }
       - { series: 'onggi_requests_total{instance="n1", api="s3", operation="PutObject", status="200"}', values: "0+60x60" }
+      - { series: 'onggi_requests_total{instance="n1", api="web", operation="files", status="507"}', values: "0+1x60" }
     alert_rule_test:
       - { eval_time: 30m, alertname: OnggiDown }
       - { eval_time: 30m, alertname: OnggiNotWatched }

@@ -29,7 +29,8 @@ groups:
         labels: { severity: page }
         annotations: { summary: "disk {{ $labels.node }} is full: uploads need free space on other disks" }
       - alert: OnggiUploadsRefused
-        expr: sum by (instance) (rate(onggi_requests_total{status="507"}[5m])) > 0
+        # On the web port, 507 also means that a quota is used up.
+        expr: sum by (instance) (rate(onggi_requests_total{api!="web", status="507"}[5m])) > 0
         labels: { severity: page }
         annotations: { summary: "{{ $labels.instance }} refuses uploads: disks are full" }
       - alert: OnggiCertificateEnds

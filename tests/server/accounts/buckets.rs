@@ -260,6 +260,8 @@ async fn the_console_refuses_what_s3_refuses() {
     node.admin_ok(&["user", "quota", "ana", "1KiB"]);
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     assert_eq!(ana.upload("key=b", &[0; 2048]).await.error(), (507, "quota_exceeded".into()));
+    let alarms = node.admin_json(&["status"])["alarms"].to_string();
+    assert!(!alarms.contains("OnggiUploadsRefused"), "a used-up quota is taken for full disks: {alarms}");
 }
 
 #[tokio::test]

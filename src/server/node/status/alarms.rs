@@ -66,11 +66,11 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     fire(status.repair.unrepairable > 0, Page, "OnggiBytesLost", lost);
     let unreadable = "too many disks are down to read some data: bring them back, or run `onggi admin lost list`";
     fire(status.safety.volumes_away > 0, Page, "OnggiDataUnreadable", unreadable);
-    let has_recent_status =
-        |status| inputs.notable.iter().any(|request| request.status == status && request.time_ms + FAILURE_MS > now_ms);
-    fire(has_recent_status(500), Page, "OnggiRequestsFail", "requests ended with 500 in the last five minutes");
+    let recent = || inputs.notable.iter().filter(|request| request.time_ms + FAILURE_MS > now_ms);
+    let has_failed = recent().any(|request| request.status == 500);
+    fire(has_failed, Page, "OnggiRequestsFail", "requests ended with 500 in the last five minutes");
     fire(
-        has_recent_status(507),
+        recent().any(was_refused_by_full_disks),
         Page,
         "OnggiUploadsRefused",
         "uploads were refused in the last five minutes: disks are full",
@@ -131,4 +131,10 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     }
     alarms.sort_by_key(|alarm| alarm.severity);
     alarms
+}
+
+/// The web port also answers 507 if a quota is used up, or a limit of WebDAV is reached. That needs no operator.
+fn was_refused_by_full_disks(request: &Finished) -> bool {
+    let says_full = request.error_code.as_deref().is_some_and(|code| code.eq_ignore_ascii_case("full"));
+    says_full || (request.status == 507 && request.api != "web")
 }
