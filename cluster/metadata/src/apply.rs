@@ -403,7 +403,7 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
         }
         OwnerChange::MoveVersions { bucket, step } => crate::transition::apply::step(draft, owner, *bucket, step),
         OwnerChange::SetNotifications(set) => notification::apply::set_rules(draft, owner, set),
-        OwnerChange::QueueEvents(queue) => notification::apply::queue_reported(draft, owner, queue),
+        OwnerChange::QueueEvent(event) => notification::apply::queue(draft, owner, event),
         OwnerChange::SettleEvents(settle) => notification::apply::settle(draft, owner, settle),
     }
 }

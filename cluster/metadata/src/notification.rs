@@ -255,7 +255,7 @@ pub struct EventRecord {
     /// `None` if no request has caused the event, or if an older release has recorded it.
     #[since(level = 4)]
     pub request: Option<EventRequest>,
-    /// Set if a rule with MinIO's meaning has asked for the event, and for a `ReportedEvent`, which has no kind.
+    /// Set if a rule with MinIO's meaning has asked for the event, and by `QueueEvent`, whose events have no kind.
     #[since(level = 4)]
     pub minio: Option<MinioEvent>,
     /// Set for the events in `EventKind::OF_CLASSES`.
@@ -313,16 +313,10 @@ pub struct SetNotifications {
     pub notifications: NotificationRecord,
 }
 
-/// Adds events to the end of a target's queue.
-#[derive(Clone, Debug, PartialEq, Field)]
-pub struct QueueEvents {
-    pub target: String,
-    pub events: Vec<ReportedEvent>,
-}
-
-/// An event that no command records by itself, such as that of a read. The fields are those of `EventRecord`.
+/// Queues an event that no other command records, such as that of a read. Most fields are those of `EventRecord`.
 #[derive(Clone, Debug, Default, PartialEq, Field)]
-pub struct ReportedEvent {
+pub struct QueueEvent {
+    pub target: String,
     /// Like `s3:ObjectAccessed:Get`.
     pub name: String,
     pub time_ms: u64,
@@ -338,8 +332,8 @@ pub struct ReportedEvent {
     pub headers: Option<ObjectHeaders>,
 }
 
-impl From<ReportedEvent> for EventRecord {
-    fn from(event: ReportedEvent) -> Self {
+impl From<QueueEvent> for EventRecord {
+    fn from(event: QueueEvent) -> Self {
         Self {
             kind: EventKind::default(),
             time_ms: event.time_ms,

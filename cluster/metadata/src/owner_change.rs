@@ -12,7 +12,7 @@ use crate::field::Field;
 use crate::id::{BucketId, EntryId, GrantId, UploadId, UserId, VersionId};
 use crate::lifecycle::{ExpireVersions, SetLifecycle};
 use crate::named_key::SealedKey;
-use crate::notification::{EventKind, QueueEvents, SetNotifications, SettleEvents};
+use crate::notification::{EventKind, QueueEvent, SetNotifications, SettleEvents};
 use crate::object::alias::VersionAlias;
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
 use crate::object::external::{ImportedVersion, SettleBody};
@@ -274,7 +274,7 @@ pub enum OwnerChange {
     SettleEvents(SettleEvents),
     #[tag(191, level = 4)]
     #[effects(regions = Local, quota = Free)]
-    QueueEvents(QueueEvents),
+    QueueEvent(QueueEvent),
 
     /// Deletes the bucket with its contents, unless something is locked. Its rows are deleted later (`ClearBucket`).
     #[tag(70, level = 2 as DROP_BUCKET_LEVEL)]

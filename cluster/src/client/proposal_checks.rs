@@ -96,11 +96,12 @@ fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
         OwnerChange::SettleBody(SettleBody { result: BodyResult::Copied { content, .. }, .. }) => {
             content_purpose(content)
         }
-        OwnerChange::CopyObject { .. }
-        | OwnerChange::QueueEvents(_)
-        | OwnerChange::ChangeRange(RangeChange::Forward(_)) => WritePurpose::AddReference,
+        OwnerChange::CopyObject { .. } | OwnerChange::ChangeRange(RangeChange::Forward(_)) => {
+            WritePurpose::AddReference
+        }
         // A delivery is accepted for as long as a delete, because the names in a parcel are unavailable until then.
         OwnerChange::ChangeRange(RangeChange::CheckSpace) => WritePurpose::StoreData,
+        OwnerChange::QueueEvent(_) => WritePurpose::StoreData,
         OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
             ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => content_purpose(content),

@@ -1,13 +1,16 @@
 //! Publishes to AMQP 0-9-1, on one channel with RabbitMQ's publisher confirms.
 
+use std::fmt;
+
 use amqp_serde::types::{FieldTable, FieldValue, LongStr, ShortStr};
 use amqp_serde::{from_bytes, to_bytes};
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes};
 use serde::Serialize;
 
+use crate::publisher::Limits;
 use crate::wire::{ANSWER_BYTES_MAX, Dialer, Wire};
-use crate::{Broker, Message, NO_SUBSCRIBER_ADVICE, Outcome};
+use crate::{Broker, Message, Outcome, Refusal};
 
 /// The numbers of a class and of one of its methods.
 type Method = (u16, u16);
@@ -47,18 +50,45 @@ const FRAME_BYTES_MAX: u32 = 128 << 10;
 const CHANNEL: u16 = 1;
 /// The flags of the properties `content-type`, `headers` and `delivery-mode`.
 const PROPERTY_FLAGS: u16 = 0xB000;
+const PRECONDITION_FAILED: u16 = 406;
 const NOT_AMQP: &str = "the answer is not that of AMQP 0-9-1: is the URL right, also about TLS?";
 
 pub(crate) struct Amqp {
     pub wire: Wire,
+    pub limits: Limits,
+    address: String,
     /// The number by which the broker will confirm the next message.
     next_tag: u64,
+}
+
+/// The broker has closed the channel or the connection.
+#[derive(Debug)]
+struct Closed {
+    code: u16,
+    text: String,
+}
+
+impl Closed {
+    /// RabbitMQ tells its limit only when it closes the channel of a larger message. The limit ends its text.
+    fn message_bytes_max(&self) -> Option<usize> {
+        if self.code != PRECONDITION_FAILED {
+            return None;
+        }
+        self.text.rsplit_once(" max size ")?.1.trim().parse().ok()
+    }
+}
+
+impl fmt::Display for Closed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the broker answers {} {}", self.code, self.text)
+    }
 }
 
 impl Amqp {
     pub async fn open(dialer: &Dialer, address: &str) -> Result<Self> {
         let broker = &dialer.broker;
-        let mut amqp = Self { wire: dialer.connect(address).await?, next_tag: 1 };
+        let wire = dialer.connect(address).await?;
+        let mut amqp = Self { wire, limits: Limits::DEFAULT, address: address.to_owned(), next_tag: 1 };
         amqp.wire.send(b"AMQP\x00\x00\x09\x01").await?;
         amqp.expect(CONNECTION_START).await?;
         let tune = amqp.call(start_ok(broker)?, CONNECTION_TUNE).await?;
@@ -76,7 +106,21 @@ impl Amqp {
         Ok(amqp)
     }
 
-    pub async fn publish(&mut self, broker: &Broker, round: &[&Message]) -> Result<Vec<Outcome>> {
+    /// If a message is too large, the whole round counts as refused, and a new connection knows the limit.
+    pub async fn publish(&mut self, dialer: &Dialer, round: &[&Message]) -> Result<Vec<Outcome>> {
+        let error = match self.send_round(&dialer.broker, round).await {
+            Ok(outcomes) => return Ok(outcomes),
+            Err(error) => error,
+        };
+        let Some(bytes_max) = error.downcast_ref::<Closed>().and_then(Closed::message_bytes_max) else {
+            return Err(error);
+        };
+        *self = Self::open(dialer, &self.address).await?;
+        self.limits.message_bytes = bytes_max;
+        Ok(vec![Err(Refusal::OneMessage(error.to_string())); round.len()])
+    }
+
+    async fn send_round(&mut self, broker: &Broker, round: &[&Message]) -> Result<Vec<Outcome>> {
         let mut bytes = Vec::new();
         for message in round {
             bytes.extend(publish_frames(broker, message)?);
@@ -96,7 +140,7 @@ impl Amqp {
                     continue;
                 }
                 BASIC_ACK => Ok(()),
-                BASIC_NACK => Err("the broker refuses an event: is a queue full?".to_owned()),
+                BASIC_NACK => Err(Refusal::OneMessage("the broker refuses an event: is a queue full?".to_owned())),
                 other => bail!("the broker has sent the unexpected method {other:?}"),
             };
             let (last_tag, flags): (u64, u8) = from_bytes(&arguments)?;
@@ -109,7 +153,7 @@ impl Amqp {
         }
         let with_returns = |(message, outcome): (&&Message, Outcome)| {
             if returned_bodies.iter().any(|body| message.body == *body) {
-                return Err(format!("no queue is bound to the exchange and the routing key: {NO_SUBSCRIBER_ADVICE}"));
+                return Err(Refusal::no_subscriber("no queue is bound to the exchange and the routing key"));
             }
             outcome
         };
@@ -146,7 +190,7 @@ impl Amqp {
             match method {
                 CONNECTION_CLOSE | CHANNEL_CLOSE => {
                     let (code, text, _, _): (u16, ShortStr, u16, u16) = from_bytes(&payload)?;
-                    bail!("the broker answers {code} {text}");
+                    bail!(Closed { code, text: text.to_string() });
                 }
                 CONNECTION_BLOCKED => block_reason = Some(from_bytes::<ShortStr>(&payload)?),
                 CONNECTION_UNBLOCKED => block_reason = None,

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use crate::publisher::Limits;
 use crate::scram::Scram;
 use crate::wire::{Dialer, PATIENCE, Wire};
-use crate::{Broker, Message, Outcome};
+use crate::{Broker, Message, Outcome, Refusal};
 
 /// A kind of request, and the version in which it is sent.
 type Api = (ApiKey, i16);
@@ -69,7 +69,7 @@ impl Kafka {
         if self.read_at.is_none_or(|time| time.elapsed() >= METADATA_AGE_MAX) {
             self.read_metadata(dialer).await?;
         }
-        let mut outcomes: Vec<Outcome> = Vec::new();
+        let mut outcomes: Vec<Result<(), String>> = Vec::new();
         let mut by_leader: BTreeMap<String, Batches> = BTreeMap::new();
         for (index, message) in round.iter().enumerate() {
             let partition = partition_of(message.key(), self.leaders.len());
@@ -94,7 +94,7 @@ impl Kafka {
         if outcomes.iter().any(Result::is_err) {
             self.read_at = None;
         }
-        Ok(outcomes)
+        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(Refusal::OneMessage)).collect())
     }
 
     pub fn is_open(&mut self) -> bool {
@@ -105,7 +105,7 @@ impl Kafka {
         self.wires.into_values().for_each(Wire::close);
     }
 
-    fn batch_outcome(&mut self, partition: i32, code: Option<i16>, length: usize) -> Outcome {
+    fn batch_outcome(&mut self, partition: i32, code: Option<i16>, length: usize) -> Result<(), String> {
         let code = code.ok_or_else(|| format!("the response leaves out partition {partition}"))?;
         let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
         if matches!(error, ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge) && length > 1 {

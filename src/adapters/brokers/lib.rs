@@ -17,11 +17,23 @@ use serde_json::Value;
 pub use broker::{Broker, Kind, Options};
 pub use publisher::{Publisher, Receipt};
 
-/// The broker's answer to one message. The error says why it has refused the message.
-type Outcome = Result<(), String>;
+/// The broker's answer to one message.
+type Outcome = Result<(), Refusal>;
 
-/// The advice for a message that the broker could not pass on.
-const NO_SUBSCRIBER_ADVICE: &str = "events wait for one, unless the option `require_subscriber` is off";
+/// Why a broker has refused a message.
+#[derive(Clone)]
+enum Refusal {
+    /// It may accept other messages.
+    OneMessage(String),
+    /// It would refuse every message.
+    AllMessages(String),
+}
+
+impl Refusal {
+    fn no_subscriber(finding: &str) -> Self {
+        Self::AllMessages(format!("{finding}: events wait for one, unless the option `require_subscriber` is off"))
+    }
+}
 
 /// An event, as a webhook would get it.
 pub struct Message {

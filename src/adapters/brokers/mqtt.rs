@@ -8,7 +8,7 @@ use rumqttc::v5::mqttbytes::{self as codec5, v5};
 
 use crate::publisher::Limits;
 use crate::wire::{ANSWER_BYTES_MAX, Dialer, Wire};
-use crate::{Broker, Message, NO_SUBSCRIBER_ADVICE, Outcome};
+use crate::{Broker, Message, Outcome, Refusal};
 
 /// A connection is closed before it has been idle for this long, so it needs no pings.
 const KEEP_ALIVE_SECONDS: u16 = 60;
@@ -18,6 +18,10 @@ const V4_MESSAGES_MAX: usize = 20;
 const PUBLISH_OVERHEAD: usize = 10;
 /// The start of a CONNACK of MQTT 3.1.1, which is shorter than that of MQTT 5.
 const V4_CONNACK: [u8; 2] = [0x20, 2];
+/// The first byte of these packets.
+const PUBACK: u8 = 0x40;
+const PUBREC: u8 = 0x50;
+const PACKET_TOO_LARGE: u8 = 0x95;
 const DISCONNECT: [u8; 2] = [0xE0, 0];
 
 pub(crate) struct Mqtt {
@@ -127,10 +131,10 @@ impl Mqtt {
         let topic = broker.option("topic");
         let outcome = |verdict: Verdict| match verdict {
             Verdict::NoSubscriber if broker.is_on("require_subscriber") => {
-                Err(format!("`{topic}` has no subscriber: {NO_SUBSCRIBER_ADVICE}"))
+                Err(Refusal::no_subscriber(&format!("`{topic}` has no subscriber")))
             }
             Verdict::Accepted | Verdict::NoSubscriber => Ok(()),
-            Verdict::Refused(reason) => Err(format!("the broker refuses an event: {reason}")),
+            Verdict::Refused(reason) => Err(Refusal::OneMessage(format!("the broker refuses an event: {reason}"))),
         };
         Ok(verdicts.into_iter().map(outcome).collect())
     }
@@ -184,6 +188,9 @@ impl Mqtt {
                 _ => bail!("the broker has sent an unexpected packet"),
             };
         }
+        if let Some(id) = self.take_size_refusal().await? {
+            return Ok(Acknowledgement { id, verdict: Verdict::Refused("it is too large".to_owned()) });
+        }
         let (id, verdict) = match self.next_v5().await? {
             v5::Packet::PubAck(ack) => match ack.reason {
                 v5::PubAckReason::Success => (ack.pkid, Verdict::Accepted),
@@ -203,6 +210,23 @@ impl Mqtt {
             _ => bail!("the broker has sent an unexpected packet"),
         };
         Ok(Acknowledgement { id, verdict })
+    }
+
+    /// Takes the next packet if it refuses a message because of its size, and returns the id of that message. mosquitto
+    /// sends this reason although MQTT 5 does not allow it in an acknowledgement, so the codec would fail.
+    async fn take_size_refusal(&mut self) -> Result<Option<u16>> {
+        loop {
+            match self.wire.received[..] {
+                [PUBACK | PUBREC, length @ 3..=127, id_high, id_low, PACKET_TOO_LARGE, ..] => {
+                    self.wire.take(2 + usize::from(length)).await?;
+                    return Ok(Some(u16::from_be_bytes([id_high, id_low])));
+                }
+                [] | [_] => {}
+                [PUBACK | PUBREC, 3..=127, ..] if self.wire.received.len() < 5 => {}
+                _ => return Ok(None),
+            }
+            self.wire.receive().await?;
+        }
     }
 
     async fn next_v4(&mut self) -> Result<v4::Packet> {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::publisher::Limits;
 use crate::wire::{Dialer, Wire};
-use crate::{Broker, Message, NO_SUBSCRIBER_ADVICE, Outcome};
+use crate::{Broker, Message, Outcome, Refusal};
 
 const NO_RESPONDERS: &[u8] = b"NATS/1.0 503";
 
@@ -137,14 +137,14 @@ fn client_info(broker: &Broker, server: &ServerInfo) -> Value {
 fn reply_outcome(subject: &str, is_jetstream: bool, headers: &[u8], payload: &[u8]) -> Option<Outcome> {
     let has_no_responders = headers.starts_with(NO_RESPONDERS);
     if !is_jetstream {
-        return has_no_responders.then(|| Err(format!("`{subject}` has no subscriber: {NO_SUBSCRIBER_ADVICE}")));
+        return has_no_responders.then(|| Err(Refusal::no_subscriber(&format!("`{subject}` has no subscriber"))));
     }
     if has_no_responders {
-        return Some(Err(format!("no stream of JetStream has the subject `{subject}`")));
+        return Some(Err(Refusal::AllMessages(format!("no stream of JetStream has the subject `{subject}`"))));
     }
     let reply: Value = serde_json::from_slice(payload).ok()?;
     if let Some(reason) = reply["error"]["description"].as_str() {
-        return Some(Err(format!("JetStream refuses an event: {reason}")));
+        return Some(Err(Refusal::OneMessage(format!("JetStream refuses an event: {reason}"))));
     }
     (reply["error"].is_null() && reply["stream"].is_string() && reply["seq"].is_u64()).then_some(Ok(()))
 }

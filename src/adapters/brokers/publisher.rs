@@ -19,7 +19,7 @@ use crate::mqtt::Mqtt;
 use crate::nats::Nats;
 use crate::redis::Redis;
 use crate::wire::{Dialer, Wire};
-use crate::{Broker, Kind, Message, Outcome};
+use crate::{Broker, Kind, Message, Outcome, Refusal};
 
 const CONNECTIONS_MAX: usize = 4;
 /// It is shorter than the time after which any of the brokers expects a sign of life.
@@ -47,6 +47,8 @@ pub struct Receipt {
     pub is_confirmed: Vec<bool>,
     /// Why the first of the other messages is not confirmed.
     pub problem: Option<String>,
+    /// Whether the problem holds for all messages.
+    pub is_unavailable: bool,
 }
 
 impl Publisher {
@@ -61,15 +63,16 @@ impl Publisher {
         })
     }
 
-    /// Sends each message at most once. The call can be cancelled at any point.
+    /// Sends the messages. The call can be cancelled at any point.
     pub async fn publish(&self, messages: &[Message]) -> Receipt {
         let _permit = self.permits.acquire().await;
         let mut page = Page::new(messages);
-        let ended = timeout(PAGE_TIME_MAX, self.send_rounds(&mut page)).await;
+        let ended = timeout(PAGE_TIME_MAX, self.send_page(&mut page)).await;
         let ended = ended.unwrap_or_else(|_| Err(anyhow!("no confirmation within {} s", PAGE_TIME_MAX.as_secs())));
+        let is_unavailable = ended.is_err() || page.are_all_refused;
         let problem = page.refusal.or(ended.err().map(|error| format!("{error:#}")));
         let problem = problem.map(|problem| quoted(&self.dialer.broker.without_secrets(&problem)));
-        Receipt { is_confirmed: page.is_confirmed, problem }
+        Receipt { is_confirmed: page.is_confirmed, problem, is_unavailable }
     }
 
     /// Closes the connections that have been idle for long, and returns whether others are left.
@@ -82,14 +85,27 @@ impl Publisher {
         !idle.is_empty() || !closing.is_empty()
     }
 
-    async fn send_rounds(&self, page: &mut Page<'_>) -> Result<()> {
-        let reused = self.take_idle();
-        let mut is_proven = reused.is_some();
-        let mut connection = match reused {
-            Some(connection) => connection,
-            None => self.connect().await?,
-        };
-        while !page.waiting.is_empty() {
+    /// Uses an idle connection, or else tries the hosts of the URL in turn. A host may accept the connection and then fail,
+    /// like a Redis that has become a replica. The error is that of the first host.
+    async fn send_page(&self, page: &mut Page<'_>) -> Result<()> {
+        if let Some(connection) = self.take_idle() {
+            return self.send_rounds(connection, true, page).await;
+        }
+        let mut first_error = None;
+        for address in self.dialer.broker.addresses() {
+            let sent = match Connection::open(&self.dialer, address).await {
+                Ok(connection) => self.send_rounds(connection, false, page).await,
+                Err(error) => Err(error),
+            };
+            let Err(error) = sent else { return Ok(()) };
+            first_error = first_error.or(Some(error.context(address.clone())));
+        }
+        Err(first_error.unwrap_or_else(|| anyhow!("the URL has no host")))
+    }
+
+    /// `is_proven` says whether the connection has carried a round before.
+    async fn send_rounds(&self, mut connection: Connection, mut is_proven: bool, page: &mut Page<'_>) -> Result<()> {
+        while !page.waiting.is_empty() && !page.are_all_refused {
             let mut limits = connection.limits();
             if !is_proven {
                 limits.messages = 1;
@@ -100,7 +116,7 @@ impl Publisher {
                 continue;
             }
             let messages = page.messages_of(&round);
-            let outcomes = connection.publish(&self.dialer, &messages).await?;
+            let outcomes = connection.publish(&self.dialer, &messages).await.inspect_err(|_| page.put_back(&round))?;
             // Kafka takes all events of a key in a round, or none.
             if outcomes.iter().any(Result::is_err) && self.dialer.broker.kind() != Kind::Kafka {
                 *self.refused_at.lock() = Some(Instant::now());
@@ -117,18 +133,6 @@ impl Publisher {
         let mut idle = self.idle.lock();
         idle.retain_mut(|(_, connection)| connection.is_open());
         idle.pop().map(|(_, connection)| connection)
-    }
-
-    /// Connects to the first host of the URL that works. The error is that of the first host.
-    async fn connect(&self) -> Result<Connection> {
-        let mut first_error = None;
-        for address in self.dialer.broker.addresses() {
-            match Connection::open(&self.dialer, address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => first_error = first_error.or(Some(error.context(address.clone()))),
-            }
-        }
-        Err(first_error.unwrap_or_else(|| anyhow!("the URL has no host")))
     }
 }
 
@@ -166,7 +170,7 @@ impl Connection {
     /// Returns an outcome for each message. After an error, the connection is useless.
     async fn publish(&mut self, dialer: &Dialer, round: &[&Message]) -> Result<Vec<Outcome>> {
         match self {
-            Self::Amqp(amqp) => amqp.publish(&dialer.broker, round).await,
+            Self::Amqp(amqp) => amqp.publish(dialer, round).await,
             Self::Kafka(kafka) => kafka.publish(dialer, round).await,
             Self::Mqtt(mqtt) => mqtt.publish(&dialer.broker, round).await,
             Self::Nats(nats) => nats.publish(&dialer.broker, round).await,
@@ -176,10 +180,11 @@ impl Connection {
 
     fn limits(&self) -> Limits {
         match self {
-            Self::Kafka(Kafka { limits, .. }) | Self::Mqtt(Mqtt { limits, .. }) | Self::Nats(Nats { limits, .. }) => {
-                *limits
-            }
-            Self::Amqp(_) | Self::Redis(_) => Limits::DEFAULT,
+            Self::Amqp(Amqp { limits, .. })
+            | Self::Kafka(Kafka { limits, .. })
+            | Self::Mqtt(Mqtt { limits, .. })
+            | Self::Nats(Nats { limits, .. }) => *limits,
+            Self::Redis(_) => Limits::DEFAULT,
         }
     }
 
@@ -214,6 +219,8 @@ struct Page<'a> {
     refused_keys: HashSet<&'a str>,
     /// The reason of the first refusal.
     refusal: Option<String>,
+    /// Whether the broker has given a reason that holds for every message.
+    are_all_refused: bool,
 }
 
 impl<'a> Page<'a> {
@@ -224,6 +231,7 @@ impl<'a> Page<'a> {
             is_confirmed: vec![false; messages.len()],
             refused_keys: HashSet::new(),
             refusal: None,
+            are_all_refused: false,
         }
     }
 
@@ -239,7 +247,7 @@ impl<'a> Page<'a> {
                 if round.is_empty() {
                     let reason =
                         format!("an event has {} bytes, which is more than the broker takes", message.body.len());
-                    self.record(&[index], vec![Err(reason)]);
+                    self.record(&[index], vec![Err(Refusal::OneMessage(reason))]);
                 }
                 break;
             }
@@ -255,6 +263,12 @@ impl<'a> Page<'a> {
         round
     }
 
+    /// Takes back a round whose outcome is unknown.
+    fn put_back(&mut self, round: &[usize]) {
+        self.waiting.extend(round);
+        self.waiting.sort_unstable();
+    }
+
     fn messages_of(&self, round: &[usize]) -> Vec<&'a Message> {
         let messages = self.messages;
         round.iter().map(|index| &messages[*index]).collect()
@@ -266,7 +280,9 @@ impl<'a> Page<'a> {
             let key = messages[*index].key();
             match outcome {
                 Ok(()) => self.is_confirmed[*index] = !self.refused_keys.contains(key),
-                Err(reason) => {
+                Err(refusal) => {
+                    self.are_all_refused |= matches!(refusal, Refusal::AllMessages(_));
+                    let (Refusal::OneMessage(reason) | Refusal::AllMessages(reason)) = refusal;
                     self.refused_keys.insert(key);
                     self.refusal.get_or_insert(reason);
                 }
@@ -300,7 +316,7 @@ mod tests {
         let messages = messages("a a a b a b");
         let mut page = Page::new(&messages);
         let round = page.next_round(Limits { messages: 4, ..Limits::DEFAULT }, false);
-        page.record(&round, vec![Ok(()), Err("full".to_owned()), Ok(()), Ok(())]);
+        page.record(&round, vec![Ok(()), Err(Refusal::OneMessage("full".to_owned())), Ok(()), Ok(())]);
         assert_eq!(page.is_confirmed, [true, false, false, true, false, false]);
         assert_eq!((page.waiting, page.refusal), (vec![5], Some("full".to_owned())));
     }

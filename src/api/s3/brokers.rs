@@ -29,7 +29,9 @@ impl Brokers {
             self.publisher(target).map_err(|error| format!("cannot use the options of the broker: {error}"));
         match publisher {
             Ok(publisher) => publisher.publish(messages).await,
-            Err(problem) => Receipt { is_confirmed: vec![false; messages.len()], problem: Some(problem) },
+            Err(problem) => {
+                Receipt { is_confirmed: vec![false; messages.len()], problem: Some(problem), is_unavailable: true }
+            }
         }
     }
 

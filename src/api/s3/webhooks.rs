@@ -15,7 +15,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
 use http_body_util::Full;
 use onggi_brokers::{Broker, Message, Receipt};
-use onggi_cluster::metadata::notification::{NotificationTargetRecord, is_broker_id};
+use onggi_cluster::metadata::notification::NotificationTargetRecord;
 use onggi_cluster::notification::{DeliveryError, Event, NotificationLink, PageResult};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_formats::text;
@@ -174,13 +174,10 @@ impl NotificationLink for Webhooks {
     fn publish(&self, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> BoxFuture<'_, PageResult> {
         let messages: Vec<Message> = events.iter().map(|event| Message::new(self.message(event))).collect();
         Box::pin(async move {
-            let Receipt { is_confirmed, problem } = self.brokers.publish(&target, &messages).await;
+            let Receipt { is_confirmed, problem, is_unavailable } = self.brokers.publish(&target, &messages).await;
             let confirmed = events.iter().zip(is_confirmed).filter(|(_, is_confirmed)| *is_confirmed);
-            PageResult {
-                clocks: confirmed.map(|(event, _)| event.clock).collect(),
-                is_unavailable: problem.is_some(),
-                problem: problem.unwrap_or_default(),
-            }
+            let clocks = confirmed.map(|(event, _)| event.clock).collect();
+            PageResult { clocks, problem: problem.unwrap_or_default(), is_unavailable }
         })
     }
 
@@ -195,19 +192,7 @@ impl ReadEventTransport for Webhooks {
         target: &'a NotificationTargetRecord,
         reads: &'a [ReadEvent],
     ) -> BoxFuture<'a, Vec<Result<(), DeliveryError>>> {
-        let messages = reads.iter().map(|read| self.read_message(read));
-        if !is_broker_id(&target.name) {
-            return join_all(messages.map(|message| self.deliver(target, message.to_string()))).boxed();
-        }
-        let messages: Vec<Message> = messages.map(Message::new).collect();
-        Box::pin(async move {
-            let Receipt { is_confirmed, problem } = self.brokers.publish(target, &messages).await;
-            let error = DeliveryError::Unavailable { reason: problem.unwrap_or_default(), retry_after: None };
-            is_confirmed
-                .into_iter()
-                .map(|is_confirmed| if is_confirmed { Ok(()) } else { Err(error.clone()) })
-                .collect()
-        })
+        join_all(reads.iter().map(|read| self.deliver(target, self.read_message(read).to_string()))).boxed()
     }
 }
 

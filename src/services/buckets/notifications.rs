@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use onggi_brokers::{Broker, Options};
 use onggi_cluster::metadata::bucket::BucketSetting;
@@ -18,6 +19,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_types::format::Level;
+use parking_lot::Mutex;
 
 use crate::access::principal::Principal;
 use crate::access::principal::Secret;
@@ -27,16 +29,29 @@ use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
 use crate::objects::bucket_view;
 
+/// Fewer waiting events than this are not worth naming as a cause of full disks.
+const BACKLOG_MIN: u64 = 1000;
+/// How long the answer of `has_backlog` is reused, and how long it may take.
+const BACKLOG_AGE_MAX: Duration = Duration::from_secs(10);
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
+
 #[derive(Clone)]
 pub struct NotificationService {
     metadata: MetadataAccess,
     secret_box: Arc<SecretBox>,
     reads: ReadEventService,
+    backlog: Arc<Mutex<KnownBacklog>>,
+}
+
+#[derive(Default)]
+struct KnownBacklog {
+    asked_at: Option<Instant>,
+    exists: bool,
 }
 
 impl NotificationService {
     pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys, reads: ReadEventService) -> Self {
-        Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), reads }
+        Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), reads, backlog: Arc::default() }
     }
 
     /// Returns whether events have MinIO's form.
@@ -132,7 +147,7 @@ impl NotificationService {
                 let sum = all.entry(target).or_default();
                 sum.waiting += counts.waiting;
                 sum.dropped += counts.dropped;
-                if sum.problem.is_empty() {
+                if sum.problem.is_empty() && counts.waiting > 0 {
                     sum.problem = counts.problem;
                 }
             }
@@ -142,6 +157,23 @@ impl NotificationService {
             (target, counts)
         };
         Ok(targets.into_iter().map(with_counts).collect())
+    }
+
+    /// Returns whether many events wait for a target, anywhere in the cluster. The answer may be some seconds old.
+    pub async fn has_backlog(&self) -> bool {
+        {
+            let mut known = self.backlog.lock();
+            if known.asked_at.is_some_and(|time| time.elapsed() < BACKLOG_AGE_MAX) {
+                return known.exists;
+            }
+            known.asked_at = Some(Instant::now());
+        }
+        let targets = tokio::time::timeout(BACKLOG_TIMEOUT, self.targets()).await;
+        let mut known = self.backlog.lock();
+        if let Ok(Ok(targets)) = targets {
+            known.exists = targets.iter().any(|(_, counts)| counts.waiting >= BACKLOG_MIN);
+        }
+        known.exists
     }
 
     /// Adds a target, or replaces the URL and the token of an existing one.
@@ -172,7 +204,8 @@ impl NotificationService {
 
     /// Returns the configuration of a target that is a broker.
     pub fn broker(&self, target: &NotificationTargetRecord) -> std::result::Result<Broker, BoxError> {
-        let options: Options = serde_json::from_slice(&self.token(target)?.unwrap_or_default())?;
+        let text = self.token(target)?.ok_or("they were not restored without the master key: add the target again")?;
+        let options: Options = serde_json::from_slice(&text)?;
         Ok(Broker::new(&target.url, options)?)
     }
 
@@ -194,7 +227,7 @@ pub fn broker_id(name: &str, broker: &Broker) -> String {
 }
 
 /// A store with literal keys has already sent events in Amazon's form, and its receivers may rely on that form.
-fn has_minio_events(dialect: Dialect) -> bool {
+pub(crate) fn has_minio_events(dialect: Dialect) -> bool {
     dialect.is_minio() && !dialect.has_literal_keys()
 }
 

@@ -1,9 +1,9 @@
-//! Sends events about the reads that this node has served to the targets whose rules ask for them
-//! (docs/s3/notifications.md), and in MinIO's dialect also about changes of tags and locks. Each target has one queue
-//! in memory. The caller of `run` provides the transport.
+//! Reports the reads that this node serves to the targets whose rules ask for them (docs/s3/notifications.md), and in
+//! MinIO's dialect also changes of tags and locks. An event for a broker is committed to the broker's queue before the
+//! request is answered. Each webhook has one queue in memory, for which the caller of `run` provides the transport.
 //!
-//! Invariants: a read never waits for a target. Each event is sent at most once, and an event that is not accepted is
-//! counted.
+//! Invariants: a read never waits for a target, and never fails because of its event. A webhook gets each event at most
+//! once. An event that is neither committed nor accepted is counted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,15 +14,19 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use onggi_cluster::id::{BucketId, UserId};
-use onggi_cluster::metadata::notification::{self, NotificationRecord, NotificationTargetRecord};
+use onggi_cluster::metadata::notification::{self, NotificationRecord, NotificationTargetRecord, QueueEvent};
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::notification::DeliveryError;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
 use crate::buckets::live_events::{BucketEvent, LiveEvents};
+use crate::buckets::notifications::has_minio_events;
 use crate::error::Result;
+use crate::fresh;
 use crate::metadata_access::MetadataAccess;
 use crate::objects::found::FoundObject;
 use crate::short_cache::ShortCache;
@@ -30,13 +34,11 @@ use crate::short_cache::ShortCache;
 /// The most events in the queue of one target.
 const QUEUE_LENGTH_MAX: usize = 10_000;
 const SEND_BATCH_SIZE: usize = 16;
-/// A broker gets a whole batch over one connection.
-const BROKER_BATCH_SIZE: usize = 256;
 /// The pause after a failed delivery, unless the target asks for a different one.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// Delivers events to targets.
+/// Delivers events to webhooks.
 pub trait ReadEventTransport: Send + Sync + 'static {
     /// Returns a result for each event.
     fn send_reads<'a>(
@@ -113,10 +115,28 @@ impl ReadEventService {
             }
         };
         for (target, rule) in record.recipients(found.bucket.has_minio_notifications, name, found.key.as_str()) {
-            self.queues.push(
-                target,
-                ReadEvent { rule: rule.id.clone(), event: BucketEvent::for_read(name, principal, found) },
-            );
+            let rule = rule.id.clone();
+            if !notification::is_broker_id(target) {
+                self.queues.push(target, ReadEvent { rule, event: BucketEvent::for_read(name, principal, found) });
+                continue;
+            }
+            let change = OwnerChange::QueueEvent(QueueEvent {
+                target: target.to_owned(),
+                name: name.to_owned(),
+                time_ms: fresh::unix_ms(),
+                rule,
+                bucket: found.bucket.name.clone(),
+                key: found.key.as_str().to_owned(),
+                version: (!found.is_null).then_some(found.version),
+                alias: found.alias,
+                bytes: found.object.bytes,
+                etag: Some(found.object.etag),
+                request: principal.request.as_deref().cloned(),
+                headers: has_minio_events(self.metadata.dialect()).then(|| found.object.headers.clone()),
+            });
+            if let Err(error) = self.metadata.commit(&CredentialCheck::none(), found.owner, change).await {
+                self.queues.count_dropped(1, &error.to_string());
+            }
         }
         Ok(())
     }
@@ -191,8 +211,7 @@ impl Queues {
     fn take(&self, target: &str) -> Option<Vec<ReadEvent>> {
         let mut by_target = self.by_target.lock();
         let queue = by_target.get_mut(target)?;
-        let batch_size = if notification::is_broker_id(target) { BROKER_BATCH_SIZE } else { SEND_BATCH_SIZE };
-        let count = queue.events.len().min(batch_size);
+        let count = queue.events.len().min(SEND_BATCH_SIZE);
         queue.is_sending = count > 0;
         queue.is_sending.then(|| queue.events.drain(..count).collect())
     }

@@ -85,7 +85,7 @@ impl OwnerChange {
             | Self::ClearBucket(_) => Scope::Addressee,
             Self::CreateBucket { .. }
             | Self::ForgetUsage
-            | Self::QueueEvents(_)
+            | Self::QueueEvent(_)
             | Self::DeleteBucket { .. }
             | Self::DropBucket { .. }
             | Self::ChangeMarks { .. }

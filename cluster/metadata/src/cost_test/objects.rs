@@ -332,8 +332,7 @@ fn replication(bed: &mut Bed) {
     bed.flat(set_notifications());
     let clocks = vec![notification::query::events(&bed.disk, owner(), TARGET, 1).unwrap()[0].0];
     bed.flat(OwnerChange::SettleEvents(SettleEvents { target: TARGET.to_owned(), clocks, problem: String::new() }));
-    let events = vec![notification::ReportedEvent::default()];
-    bed.flat(OwnerChange::QueueEvents(notification::QueueEvents { target: TARGET.to_owned(), events }));
+    bed.flat(OwnerChange::QueueEvent(notification::QueueEvent { target: TARGET.to_owned(), ..Default::default() }));
 }
 
 /// Empties a key of many versions in each way that clients and lifecycle rules do.

@@ -1,5 +1,5 @@
 //! Notifications: the rules of a bucket, and a row for each event that a rule asks for.
-//! Cost: QueueEvents and SettleEvents are linear in their events, and deleting a spread bucket in those that wait.
+//! Cost: SettleEvents is linear in its events, and deleting a spread bucket in those that wait.
 //! Invariant: the row is written in the same batch as the change that it reports.
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::id::OwnerKey;
 use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
 use crate::notification::{
     ClassEvent, EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, NotificationTargetRecord,
-    QueueEvents, SetNotifications, SettleEvents, is_broker_id, minio, query,
+    QueueEvent, SetNotifications, SettleEvents, is_broker_id, minio, query,
 };
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
@@ -52,10 +52,8 @@ fn append(draft: &mut Draft<'_>, space: OwnerSpace, target: &str, event: &EventR
 }
 
 /// The bucket need not exist any more, because events outlive their bucket.
-pub(crate) fn queue_reported(draft: &mut Draft<'_>, owner: OwnerKey, queue: &QueueEvents) -> Decision<Outcome> {
-    for event in &queue.events {
-        append(draft, OwnerSpace(owner), &queue.target, &EventRecord::from(event.clone()))?;
-    }
+pub(crate) fn queue(draft: &mut Draft<'_>, owner: OwnerKey, event: &QueueEvent) -> Decision<Outcome> {
+    append(draft, OwnerSpace(owner), &event.target, &EventRecord::from(event.clone()))?;
     Ok(Outcome::Done)
 }
 
