@@ -53,7 +53,7 @@ static SUBSYSTEMS: [Subsystem; 22] = [
         "notify_amqp",
         [
             "enable=off url exchange exchange_type routing_key mandatory=off durable=off auto_deleted=off \
-             delivery_mode=0 publisher_confirms=off",
+             delivery_mode=0 publisher_confirms=off require_subscriber=on",
             "no_wait=off queue_limit=0 queue_dir",
             "internal=off immediate=off arguments",
         ],
@@ -71,7 +71,7 @@ static SUBSYSTEMS: [Subsystem; 22] = [
     subsystem(
         "notify_mqtt",
         [
-            "enable=off broker topic username password qos=0",
+            "enable=off broker topic username password qos=0 require_subscriber=on",
             "keep_alive_interval=0s reconnect_interval=0s queue_limit=0 queue_dir",
             "",
         ],
@@ -80,7 +80,7 @@ static SUBSYSTEMS: [Subsystem; 22] = [
         "notify_nats",
         [
             "enable=off address subject username password token tls=off cert_authority client_cert client_key \
-             jetstream=off",
+             jetstream=off require_subscriber=on",
             "ping_interval=0 streaming_async=off streaming_max_pub_acks_in_flight=0 streaming_cluster_id \
              queue_limit=0 queue_dir",
             "tls_skip_verify=off tls_handshake_first=off streaming=off user_credentials nkey_seed",

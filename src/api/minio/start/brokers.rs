@@ -108,6 +108,10 @@ impl Target {
             Kind::Nats => self.nats()?,
             Kind::Redis => self.redis()?,
         };
+        // MinIO does not have this key.
+        if self.values.contains_key("require_subscriber") {
+            self.copy_switch("require_subscriber")?;
+        }
         Broker::new(&url, self.options)
     }
 
@@ -236,13 +240,13 @@ mod tests {
             "KAFKA_ENABLE_A=on KAFKA_BROKERS_A=k:1,l:2 KAFKA_TOPIC_A=t KAFKA_TLS_A=on KAFKA_TLS_SKIP_VERIFY_A=false \
              KAFKA_SASL_A=on KAFKA_SASL_USERNAME_A=u KAFKA_SASL_PASSWORD_A=p KAFKA_SASL_MECHANISM_A=sha512 \
              MQTT_ENABLE_A=on MQTT_BROKER_A=tcp://m:1 MQTT_TOPIC_A=t MQTT_QOS_A=0 MQTT_QUEUE_DIR_A=/q \
-             MQTT_RECONNECT_INTERVAL_A=5s NATS_ENABLE=off NATS_STREAMING=on",
+             MQTT_RECONNECT_INTERVAL_A=5s MQTT_REQUIRE_SUBSCRIBER_A=false NATS_ENABLE=off NATS_STREAMING=on",
         );
         assert_eq!(
             lines.unwrap(),
             [
                 r#"A:kafka kafka+tls://k:1,l:2 {"password": "p", "sasl_mechanism": "scram-sha-512", "topic": "t", "username": "u"}"#,
-                r#"A:mqtt mqtt://m:1 {"topic": "t"}"#,
+                r#"A:mqtt mqtt://m:1 {"require_subscriber": "off", "topic": "t"}"#,
                 "MINIO_NOTIFY_MQTT_RECONNECT_INTERVAL_A has no effect, because Onggi does not need it",
             ]
         );
