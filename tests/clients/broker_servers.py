@@ -32,6 +32,8 @@ from test_replication import wait_until
 
 USER, PASSWORD = "onggi", "s3cr3t-of-the-broker"
 HOST = "127.0.0.1"
+# The limit of RabbitMQ, NATS and mosquitto.
+MESSAGE_BYTES_MAX = 4096
 
 
 class Certificates:
@@ -96,6 +98,7 @@ ssl_options.verify = verify_peer
 ssl_options.fail_if_no_peer_cert = true
 default_user = {USER}
 default_pass = {PASSWORD}
+max_message_size = {MESSAGE_BYTES_MAX}
 """)
         epmd_port, cluster_port = map(str, free_ports(2))
         # Otherwise, Erlang would start this daemon itself, and leave it running.
@@ -146,6 +149,7 @@ class Nats(Program):
         self.tls_port = self.port
         (self.folder / "nats.conf").write_text(f"""listen: "{HOST}:{self.port}"
 allow_non_tls: true
+max_payload: {MESSAGE_BYTES_MAX}
 tls {{ ca_file: "{self.tls.ca}", cert_file: "{self.tls.cert}", key_file: "{self.tls.key}", verify: true }}
 authorization {{ user: "{USER}", password: "{PASSWORD}" }}
 jetstream {{ store_dir: "{self.folder}", max_file_store: 1GB }}
@@ -205,6 +209,7 @@ class Mosquitto(Program):
         (self.folder / "acl").write_text(f"user {USER}\ntopic deny forbidden\ntopic readwrite #\n")
         (self.folder / "mosquitto.conf").write_text(f"""user root
 persistence true
+message_size_limit {MESSAGE_BYTES_MAX}
 password_file passwords
 acl_file acl
 listener {self.port} {HOST}

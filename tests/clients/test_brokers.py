@@ -48,9 +48,9 @@ def store(tmp_path_factory):
 class Store:
     """A bucket has the same name as its target and its destination in the broker."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, **options):
         self.binary = Path(os.environ["ONGGI_BIN"])
-        self.server = Server.start(self.binary, folder, tls=False, settings=[f"notifications.allowed_networks={HOST}/32"])
+        self.server = Server.start(self.binary, folder, tls=False, settings=[f"notifications.allowed_networks={HOST}/32"], **options)
         self.s3 = self.server.endpoint.boto3()
 
     def admin(self, *words):
@@ -186,6 +186,83 @@ def test_events_that_a_broker_refuses_wait_in_their_order(store, brokers):
     store.wait_for_delivery("full")
     store.wait_for_delivery("wrong-type")
     assert sizes(arrived + rabbit.take("full")) == sizes(brokers["redis"].take("wrong-type")) == list(range(5))
+
+
+def test_events_that_are_too_large_hold_up_only_their_keys(store, brokers):
+    # JSON and the form of a URL both make this character longer.
+    large = "\x01" * 900
+    for kind, count in [("amqp", 2), ("mqtt", 2), ("nats", 260)]:
+        name = f"large-{kind}"
+        brokers[kind].subscribe(name)
+        store.connect(name, brokers[kind])
+        for number in range(count):
+            store.write(name, [1], key=f"{large}{number}")
+        store.write(name, range(3))
+        wait_until(f"the others have left {name}", lambda name=name, count=count: store.target(name)["waiting"] == count)
+        assert sizes(brokers[kind].take(name)) == [0, 1, 2]
+        assert store.target(name)["problem"]
+        store.admin("notification-target", "remove", f"{name}:{kind}")
+    wait_until("the log names the discarded events", lambda: "target was removed" in store.server.log.read_text())
+
+
+def test_the_next_host_gets_the_events_if_the_first_has_become_a_replica(store, brokers):
+    def replica(client):
+        while command := client.recv(1 << 16):
+            client.sendall(b"+OK\r\n" if b"AUTH" in command else b"-READONLY You can't write against a read only replica.\r\n")
+
+    with listening(replica) as port:
+        store.connect("failover", brokers["redis"], url=f"redis://{HOST}:{port},{HOST}:{brokers['redis'].port}")
+        store.write("failover", range(3))
+        store.wait_for_delivery("failover")
+    assert sizes(brokers["redis"].take("failover")) == [0, 1, 2]
+
+
+def test_waiting_events_of_writes_and_reads_survive_a_crash_a_split_and_a_restore(brokers, tmp_path):
+    redis, keys = brokers["redis"], ["a", "m", "z"]
+    with ExitStack() as stack:
+
+        def start(name, **options):
+            (tmp_path / name).mkdir()
+            started = Store(tmp_path / name, **options)
+            stack.callback(started.server.stop)
+            return started
+
+        def assert_delivered(store):
+            store.wait_for_delivery("kept")
+            records = [message["Records"][0] for message in redis.take("kept")]
+            for key in keys:
+                names = [record["eventName"] for record in records if record["s3"]["object"]["key"] == key]
+                assert names == ["ObjectCreated:Put", "ObjectAccessed:Get", "ObjectAccessed:Head", "ObjectRemoved:Delete"]
+
+        old = start("old")
+        with redis.client() as client:
+            client.set("kept", "not a list")
+            old.connect("kept", redis, events=[*CHANGES, "s3:ObjectAccessed:*"])
+            for key in keys:
+                old.write("kept", [1], key)
+                old.s3.get_object(Bucket="kept", Key=key)["Body"].read()
+            for boundary in ["k", "s"]:
+                old.admin("bucket", "split", "kept", "--at", boundary)
+            for key in keys:
+                old.s3.head_object(Bucket="kept", Key=key)
+                old.s3.delete_object(Bucket="kept", Key=key)
+            old.server.restart()
+            old.wait_for_problem("kept", "WRONGTYPE", waiting=12)
+            warning = "12 events wait for the notification target kept:redis"
+            wait_until("the status warns", lambda: warning in old.admin("status", "--json"))
+            old.admin("backup", "create", tmp_path / "backup")
+            client.delete("kept")
+        assert_delivered(old)
+
+        same_key = start("same-key", master_key=(old.server.data_dir / "master-key").read_text().strip())
+        same_key.admin("backup", "restore", tmp_path / "backup")
+        assert_delivered(same_key)
+
+        other_key = start("other-key")
+        other_key.admin("backup", "restore", tmp_path / "backup", "--without-master-key")
+        other_key.wait_for_problem("kept", "add the target again", waiting=12)
+        other_key.add("kept", redis)
+        assert_delivered(other_key)
 
 
 def test_both_versions_of_mqtt_with_both_kinds_of_qos(store, brokers):
@@ -346,6 +423,8 @@ def test_after_a_takeover_the_brokers_get_what_they_got_from_minio(brokers, tmp_
         assert sizes(wait_until("it has arrived", lambda: brokers["amqp"].take("later"))) == [1]
         shown = "".join(start.mc("admin", "config", "get", "s", f"notify_{kind}") for kind in brokers)
         assert "routing_key=later" in shown and PASSWORD not in shown
+        start.mc("admin", "config", "set", "s", "notify_amqp:later", "require_subscriber=off")
+        assert "require_subscriber=off" in start.mc("admin", "config", "get", "s", "notify_amqp:later")
         assert "internal" in start.mc("--json", "admin", "config", "set", "s", "notify_amqp:later", "internal=on", status=1)
         assert "`topic`" in start.mc("--json", "admin", "config", "set", "s", "notify_kafka:half", f"brokers={HOST}:1", status=1)
         start.mc("admin", "config", "reset", "s", "notify_amqp:later")

@@ -141,7 +141,15 @@ tests:
     input_series:
       - { series: 'onggi_notifications_waiting{instance="n1"}', values: "50x20 20000x30 0x70" }
       - { series: 'onggi_notifications_dropped{instance="n1"}', values: "0x45 7x76" }
+      - { series: 'onggi_notifications_waiting_bytes{instance="n1"}', values: "10000x20 200000000x30 0x70" }
+      - { series: 'onggi_drive_free_bytes{instance="n1"}', values: "5000000000x30 3000000000x90" }
     alert_rule_test:
+      - { eval_time: 25m, alertname: OnggiEventsFillDisk }
+      - eval_time: 40m
+        alertname: OnggiEventsFillDisk
+        exp_alerts:
+          - exp_labels: { severity: page, instance: n1 }
+            exp_annotations: { summary: "undelivered events are filling a disk: `onggi admin notification-target list` says why" }
       - { eval_time: 25m, alertname: OnggiEventsStuck }
       - { eval_time: 40m, alertname: OnggiEventsDropped }
       - eval_time: 40m

@@ -62,6 +62,18 @@ const KOREAN: &[(&str, &str)] = &[
     ("OnggiFilesReplaced", "손상된 파일을 온전한 사본으로 바꿨습니다. 로그에 나오는 디스크를 점검하세요."),
     ("OnggiMailStuck", "15분 넘게 보내지 못한 메일이 있습니다. `onggi admin mail status`로 원인을 확인하세요."),
     (
+        "OnggiEventsFillDisk",
+        "전달하지 못한 이벤트가 디스크를 채우고 있습니다. `onggi admin notification-target list`로 원인을 확인하세요.",
+    ),
+    (
+        "OnggiEventsStuck",
+        "15분 넘게 전달하지 못한 이벤트가 있습니다. `onggi admin notification-target list`로 원인을 확인하세요.",
+    ),
+    (
+        "OnggiEventsDropped",
+        "이벤트 대기열이 가득 차 새 이벤트를 버리고 있습니다. `onggi admin notification-target list`로 원인을 확인하세요.",
+    ),
+    (
         "OnggiLdapGroupsHidden",
         "디렉터리가 일부 그룹을 숨기고 있어 그 구성원을 그대로 둡니다. `ldap.bind_dn`의 읽기 권한을 확인하세요.",
     ),

@@ -41,6 +41,7 @@ use crate::request::Request;
 use crate::request_body::{Incoming, RequestBody};
 use crate::router::target::virtual_host_bucket;
 use crate::router::{self, Operation, Query, Route, Target};
+use crate::service_error::explain_full;
 use crate::{authorize, condition_keys, dialect, owner, request_fields};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
@@ -364,6 +365,7 @@ impl S3Api {
             Operation::PostObject => Box::pin(self.handle_post_form(request, route, info)).await,
             _ => self.run(request, route, info).await,
         };
+        let outcome = explain_full(&self.services, outcome).await;
         let outcome = outcome.map_err(|error| if is_s3_control { error.for_s3_control() } else { error });
         let mut reply = outcome.unwrap_or_else(|error| error_reply(error, &path, &info.id, is_head));
         if reply.status().is_client_error() && self.services.dialect().is_minio() {

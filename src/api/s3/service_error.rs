@@ -16,7 +16,7 @@ use onggi_services::access::policy::PolicyFault;
 use onggi_services::error::Digest;
 use onggi_services::objects::encryption::CustomerKeyFault;
 use onggi_services::replication::DestinationFault;
-use onggi_services::{Error, ErrorKind};
+use onggi_services::{Error, ErrorKind, Services};
 
 use crate::checksum;
 use crate::error::{ErrorCode, S3Error};
@@ -26,6 +26,18 @@ pub const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
 
 /// Minimum size of all parts except the last one (Amazon S3 User Guide, "Multipart upload limits").
 const PART_BYTES_MIN: &str = "5242880";
+
+/// Adds to the error of a full store that events take up space, because no listing of objects would show that.
+pub(crate) async fn explain_full<T>(services: &Services, mut outcome: Result<T, S3Error>) -> Result<T, S3Error> {
+    if let Err(error) = &mut outcome
+        && error.code == ErrorCode::InsufficientStorage
+        && Box::pin(services.notifications.has_backlog()).await
+    {
+        let cause = "Undelivered events take up space: `onggi admin notification-target list` says why they wait.";
+        error.message = format!("{} {cause}", error.message).into();
+    }
+    outcome
+}
 
 /// Why an operation failed, for the operations that the web page runs, too. An error of the services keeps its type,
 /// because the web page has codes of its own for such errors.

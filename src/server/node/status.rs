@@ -4,6 +4,7 @@ pub(crate) mod alarm_mail;
 pub(crate) mod alarms;
 pub(crate) mod clock;
 pub(crate) mod engine_metrics;
+pub(crate) mod events;
 pub(crate) mod host_reports;
 pub(crate) mod job_failures;
 pub(crate) mod system;

@@ -13,6 +13,7 @@ use onggi_observability::export;
 use onggi_observability::recent::{Finished, unix_ms};
 
 use crate::recovery::survivor::TWO_HISTORIES;
+use crate::status::events::EventStatus;
 use crate::status::{clock, job_failures};
 
 pub const SAFETY_LOW: &str = "OnggiSafetyLow";
@@ -36,6 +37,7 @@ pub struct AlarmInputs {
     pub tiers: Vec<TierGauges>,
     pub damaged_databases: Vec<String>,
     pub replaced_files: Vec<String>,
+    pub events: EventStatus,
     pub mail_late_seconds: u64,
     pub hidden_ldap_groups: BTreeSet<String>,
 }
@@ -104,6 +106,13 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     fire(!inputs.replaced_files.is_empty(), Ticket, "OnggiFilesReplaced", &replaced);
     let stuck = "mail has waited for more than 15 minutes: `onggi admin mail status` says why";
     fire(inputs.mail_late_seconds > MAIL_LATE_SECONDS_MAX, Ticket, "OnggiMailStuck", stuck);
+    for (is_firing, severity, name, finding) in [
+        (inputs.events.fills_disk, Page, "OnggiEventsFillDisk", "undelivered events are filling a disk"),
+        (inputs.events.is_stuck, Ticket, "OnggiEventsStuck", "events have waited for more than 15 minutes"),
+        (inputs.events.has_dropped, Ticket, "OnggiEventsDropped", "a queue of events is full and drops events"),
+    ] {
+        fire(is_firing, severity, name, &format!("{finding}: `onggi admin notification-target list` says why"));
+    }
     let groups = Vec::from_iter(inputs.hidden_ldap_groups.iter().map(String::as_str)).join(", ");
     let hidden = format!("the directory hides groups, so nobody can leave them: let `ldap.bind_dn` read {groups}");
     fire(!groups.is_empty(), Ticket, "OnggiLdapGroupsHidden", &hidden);

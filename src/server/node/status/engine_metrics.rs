@@ -236,6 +236,11 @@ fn measure(node: &LocalNode, safety: &Safety, compression_saved_bytes: u64) -> (
             view.groups_without_majority,
         ),
         ("notifications_waiting", "Events that were not delivered to their targets yet", notifications.waiting),
+        (
+            "notifications_waiting_bytes",
+            "Estimated size of the events that were not delivered yet",
+            node.notification_sender.backlogs().values().map(|backlog| backlog.bytes).sum(),
+        ),
         ("notifications_dropped", "Events that were dropped because too many were waiting", notifications.dropped),
         ("notifications_reads_dropped", "Events of reads that no target accepted", node.services.read_events.dropped()),
         ("mail_waiting", "Mails in the outbox; reported by the system group's leader, like the next two", mail.waiting),

@@ -30,6 +30,7 @@ use crate::disks::local_node::LocalNode;
 use crate::disks::roster::Roster;
 use crate::recovery::damage_log::DamageLog;
 use crate::recovery::survivor::Survivor;
+use crate::status::events::EventStatus;
 use crate::status::{alarms, clock, host_reports, tiers, waiting, warnings};
 
 /// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
@@ -311,6 +312,7 @@ impl System for HostSystem {
         let continues_alone = self.survivor.fence.state().own.is_some();
         let stopped_mirror =
             if continues_alone { None } else { warnings::stopped_mirror(&cluster_safety, groups_without_majority) };
+        let events = EventStatus::from_nodes(&self.roster.in_use());
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
@@ -330,6 +332,7 @@ impl System for HostSystem {
                 .chain(self.roster.serving().into_iter().flat_map(|serving| warnings::slow_disks(&serving, &nodes)))
                 .chain(nodes.iter().filter_map(|node| warnings::stuck_disk(node)))
                 .chain(nodes.iter().filter_map(|node| warnings::filled_by_other_programs(node)))
+                .chain(events.warnings())
                 .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
                 .collect(),
             failures: self.failures(),
@@ -367,6 +370,7 @@ impl System for HostSystem {
             tiers: tiers::gauges(&self.roster),
             damaged_databases: self.damaged_databases(),
             replaced_files: self.damage.recent(),
+            events,
             mail_late_seconds: self.roster.in_use().iter().map(|node| node.services.mail.gauges().late_seconds).sum(),
             hidden_ldap_groups: self
                 .roster
