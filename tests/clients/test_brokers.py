@@ -10,7 +10,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from broker_servers import HOST, PASSWORD, USER, Certificates, Kafka, Mosquitto, Nats, RabbitMq, Redis, listening, relay
+from cluster import Cluster
 from drive_user import administer
+from endpoint import Endpoint
 from minio_start import MinioStart
 from server import Server
 from test_import_directory import SECRETS, minio
@@ -263,6 +265,39 @@ def test_waiting_events_of_writes_and_reads_survive_a_crash_a_split_and_a_restor
         other_key.wait_for_problem("kept", "add the target again", waiting=12)
         other_key.add("kept", redis)
         assert_delivered(other_key)
+
+
+def test_another_machine_sends_the_waiting_events_of_a_killed_leader(brokers, tmp_path):
+    redis = brokers["redis"]
+    cluster = Cluster(Path(os.environ["ONGGI_BIN"]), tmp_path, [f"notifications.allowed_networks={HOST}/32"])
+
+    def client_of(member):
+        return Endpoint(f"http://{HOST}:{member.s3_port}", *cluster.keys).boto3()
+
+    def write(member, sizes):
+        s3 = client_of(member)
+        for size in sizes:
+            s3.put_object(Bucket="three", Key="hot", Body=bytes(size))
+
+    def sender():
+        return next((one for one in cluster.members if "10 events wait" in str(one.admin("status")["warnings"])), None)
+
+    with ExitStack() as stack, redis.client() as client:
+        stack.callback(cluster.kill)
+        first, *_ = (cluster.add_member() for _ in range(3))
+        cluster.wait_until_settled(copies=3)
+        client.set("three", "not a list")
+        url = redis.url().replace("//", f"//{USER}:{PASSWORD}@")
+        first.admin("notification-target", "add", "three", url, "--option=key=three", "--option=format=access")
+        client_of(first).create_bucket(Bucket="three")
+        notify(client_of(first), "three", ["three:redis"])
+        write(first, range(10))
+        wait_until("the leader reports the events", sender).kill()
+        survivor = next(one for one in cluster.members if one.is_running())
+        write(survivor, range(10, 20))
+        client.delete("three")
+        wait_until("no event waits", lambda: survivor.admin("notification-target", "list")["targets"][0]["waiting"] == 0)
+    assert sizes(redis.take("three")) == list(range(20))
 
 
 def test_both_versions_of_mqtt_with_both_kinds_of_qos(store, brokers):
