@@ -158,6 +158,16 @@ def test_identifiers_and_phrases_match_in_order(server, tmp_path, in_a_space):
     assert "/other.txt" in run_search(server, lea.user.name, tmp_path, *lea.user.in_option, "annual report").stdout
 
 
+def test_numbers_with_spaces_and_dates_are_found_however_they_are_written(server, in_a_space):
+    rae = Person(server, "rae", in_a_space=in_a_space)
+    rae.put("/right.txt", b"Invoice\nGB29NWBK60161331926819\nDue on 14.03.2026\nCall 4155552671")
+    rae.put("/other.txt", b"GB29 NWBK 1331 6016 9268 19, 555-2671 or 415. 14 jars on 1 March 2026")
+    for query in ["GB29 NWBK 6016 1331 9268 19", "(415) 555-2671", "14.3.2026", "2026-03-14", "14 March 2026"]:
+        assert rae.finds(query) == ["/right.txt"], query
+    assert rae.finds("GB29NWBK13316016926819") == ["/other.txt"]
+    until(lambda: rae.page("14 March 2026")["hits"][0]["context"] == "Due on 14.03.2026")
+
+
 def test_mail_and_workbooks_are_read_as_they_are_shown(server, in_a_space):
     mia, mail = Person(server, "mia", in_a_space=in_a_space), EmailMessage()
     mail["From"], mail["Subject"], mail["X-Mailer"] = "지우 <jiu@example.org>", "Größe der Krüge", "unseen"

@@ -35,7 +35,7 @@ pub use tokenizer::PART_BYTES_MAX;
 
 /// The version of the index format. It is raised when the same file gets other terms or the schema changes, so that all
 /// indexes are rebuilt.
-const FORMAT_VERSION: u32 = 3;
+const FORMAT_VERSION: u32 = 4;
 /// Tantivy refuses a writer with less than 15 MB.
 const WRITER_BYTES_MIN: u64 = 16 << 20;
 const WRITER_BYTES_MAX: u64 = 32 << 20;

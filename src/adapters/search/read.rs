@@ -6,6 +6,7 @@
 mod html;
 mod mail;
 mod office;
+mod pdf;
 pub mod plain;
 
 use crate::words::PARAGRAPH;
@@ -20,8 +21,6 @@ const OFFICE_ENDINGS: &str = "docx docm dotx xlsx xlsm xltx pptx pptm ppsx potx 
 const OFFICE_MEMBERS: [&str; 7] = ["[Content_Types]", "_rels/", "docProps/", "word/", "xl/", "ppt/", "mimetype"];
 /// Where that name is in a ZIP file.
 const FIRST_NAME_OFFSET: usize = 30;
-/// `pdftotext` puts it before a word that is written from the right.
-const RIGHT_TO_LEFT_EMBEDDING: char = '\u{202B}';
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -99,29 +98,6 @@ impl Text {
         }
     }
 
-    /// Joins the two texts that `pdftotext` makes of a PDF. The order of drawing keeps vertical text and the cells of
-    /// tables together. The order of reading is right for programs that draw in another order, or draw bold text twice.
-    /// A page is kept in both orders if they differ. Hebrew and Arabic are drawn backwards, and kept only as read.
-    pub fn from_pdf(as_drawn: &Self, as_read: &Self) -> Self {
-        let mut text = Self { text: String::new(), is_cut: as_drawn.is_cut };
-        let mut read_pages = as_read.text.split('\u{C}');
-        let mut other_pages = Vec::new();
-        for drawn in as_drawn.text.split('\u{C}') {
-            let read = read_pages.next().unwrap_or(drawn);
-            let first = if drawn.contains(RIGHT_TO_LEFT_EMBEDDING) && !as_read.is_cut { read } else { drawn };
-            text.push(first);
-            text.push("\u{C}");
-            if !first.split_whitespace().eq(read.split_whitespace()) {
-                other_pages.push(read);
-            }
-        }
-        for page in other_pages {
-            text.separate(PARAGRAPH);
-            text.push(page);
-        }
-        text
-    }
-
     pub fn truncate(&mut self, bytes: usize) {
         self.is_cut |= self.text.len() > bytes;
         self.text.truncate(self.text.floor_char_boundary(bytes));
@@ -170,6 +146,10 @@ mod tests {
         assert_eq!(detect("export.xls", b"\xef\xbb\xbf\r\n<HTML><table>"), Some(Format::Html));
         assert_eq!(detect("piece.HTM", b"<p>kiln"), Some(Format::Html));
         assert_eq!(detect("export.xls", b"<meta charset=utf-8><table>"), Some(Format::Html));
+        assert_eq!(detect("export.xls", b"<table border=1>"), Some(Format::Html));
+        assert_eq!(detect("saved.eml", b"\r\nFrom: ann\r\n\r\nHello"), Some(Format::Mail));
+        let long_headers = format!("Received: by a\n{}From: ann\n\nHello", "X-Spam: no\n".repeat(1000));
+        assert_eq!(detect("1712.M2", long_headers.as_bytes()), Some(Format::Mail));
         assert_eq!(detect("readme.md", b"<p align=center>"), Some(Format::Plain));
         assert_eq!(detect("1712.M1", b"Received: by a\n\tfor b\nFrom: ann\n\nHello"), Some(Format::Mail));
         assert_eq!(detect("memo.txt", b"From: Ann\nRoom: 7\nSubject: kiln\n"), Some(Format::Plain));
@@ -184,12 +164,5 @@ mod tests {
         let with_password = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0\0\0\x3e\0\x03\0";
         assert_eq!(Format::detect(with_password, Format::Office), Some(Format::Office));
         assert!(Text::extract(with_password, Format::Office).is_cut);
-    }
-
-    #[test]
-    fn a_page_of_a_pdf_is_kept_twice_only_if_its_orders_differ() {
-        let text = |text: &str| Text { text: text.to_owned(), is_cut: false };
-        assert_eq!(Text::from_pdf(&text("a b\u{C}d c"), &text("a\n\nb\u{C}c d")).lines(), "a b\nd c\n\nc d");
-        assert_eq!(Text::from_pdf(&text("\u{202B}ב א"), &text("א ב")).lines(), "א ב\n");
     }
 }

@@ -4,9 +4,11 @@
 //! count, so `e-mail` and `email` are equally long, and a phrase matches through either. The end of a paragraph counts
 //! as one byte, so no phrase matches across it.
 
+mod dates;
 mod fold;
 mod korean;
 mod line;
+mod pieces;
 pub(crate) mod query;
 
 use std::ops::Range;
@@ -24,7 +26,7 @@ const WORD_END: &str = "$";
 const SKIPPED_WORDS_MAX: usize = 2;
 /// A word with more changes between letters and digits is a hash, whose numbers mean nothing.
 const NUMBER_RUNS_MAX: usize = 4;
-const SOFT_HYPHEN: char = '\u{AD}';
+pub(crate) const SOFT_HYPHEN: char = '\u{AD}';
 
 /// Ends a paragraph. Unlike the end of a line, it never cuts a word.
 pub(crate) const PARAGRAPH: char = '\u{2029}';
@@ -40,6 +42,8 @@ enum Gap {
     Hyphen,
     Slash,
     Dot,
+    /// As in the date `2026. 3. 14.`
+    DotAndSpace,
     Comma,
     /// The `@` of a mail address.
     At,
@@ -53,6 +57,9 @@ impl Gap {
         if text == " " {
             return Self::Space;
         }
+        if text == ". " {
+            return Self::DotAndSpace;
+        }
         let is_sign = |character: &char| !character.is_whitespace() && !is_invisible(*character);
         let mut signs = text.chars().filter(is_sign).map(ascii_sign);
         let ends_line = text.contains(['\n', '\r', '\u{C}']);
@@ -62,8 +69,9 @@ impl Gap {
             (None | Some('-'), None) if ends_line && text.starts_with(SOFT_HYPHEN) => Self::Hyphen,
             (Some('-'), None) if ends_line && !text.starts_with(char::is_whitespace) => Self::Hyphen,
             (None, _) if ends_line => Self::LineEnd,
-            // Telephone numbers have brackets where others have spaces.
+            // Telephone numbers have brackets or ` / ` where others have spaces.
             (None | Some('(' | ')'), None) if !ends_line => Self::Space,
+            _ if text == " / " => Self::Space,
             _ if text.contains(char::is_whitespace) => Self::Other,
             (Some('-' | '_' | '\''), None) => Self::Hyphen,
             (Some('/'), None) => Self::Slash,
@@ -105,20 +113,28 @@ struct Word {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Term<'a> {
     pub text: &'a str,
-    /// A marked term is a compound without its signs or, in an unspaced script, the first character of a word.
+    /// A marked term is a compound without its signs, an ambiguous date or, in an unspaced script, the first character of
+    /// a word.
     pub is_marked: bool,
     pub position: usize,
+}
+
+struct DateTerm {
+    text: String,
+    is_ambiguous: bool,
+    position: usize,
 }
 
 pub(crate) struct Words {
     /// The folded words, with nothing between them but a space for the end of a paragraph.
     letters: String,
     words: Vec<Word>,
+    dates: Vec<DateTerm>,
 }
 
 impl Words {
     pub(crate) fn new(text: &str) -> Self {
-        let mut words = Self { letters: String::with_capacity(text.len()), words: Vec::new() };
+        let mut words = Self { letters: String::with_capacity(text.len()), words: Vec::new(), dates: Vec::new() };
         let mut gap_start = 0;
         for run in text.split(|character| !is_in_word(character)) {
             let run = run.trim_matches(is_invisible);
@@ -131,6 +147,12 @@ impl Words {
             let is_letter = run.len() == 1 && !run.starts_with(is_digit);
             let suffix = ["++", "#"].into_iter().find(|suffix| is_letter && text[gap_start..].starts_with(suffix));
             words.push_run(run, source, gap, suffix);
+        }
+        for index in 0..words.words.len() {
+            if let Some(date) = words.leading_date(&words.words[index..]) {
+                let position = words.words[index].letters.start;
+                words.dates.push(DateTerm { text: date.term(), is_ambiguous: date.is_ambiguous, position });
+            }
         }
         words
     }
@@ -190,9 +212,10 @@ impl Words {
             // `9.90` is not `990`.
             Gap::Dot => are_letters || (are_numbers && right.len() >= 3),
             Gap::Comma => are_numbers && left.len() <= 3 && right.len() == 3,
-            Gap::Space => are_letters || (are_numbers && left.len() <= 5 && right.len() >= 2),
+            // A single digit may follow the code of a country, as in `+33 6 12 34 56 78`.
+            Gap::Space => are_letters || (are_numbers && matches!((left.len(), right.len()), (..=5, 2..) | (2 | 3, 1))),
             Gap::LineEnd => are_letters,
-            Gap::Empty | Gap::At | Gap::Paragraph | Gap::Other => false,
+            Gap::Empty | Gap::DotAndSpace | Gap::At | Gap::Paragraph | Gap::Other => false,
         }
     }
 
@@ -240,6 +263,9 @@ impl Words {
                     terms.push(Term { text, is_marked: false, position: word.letters.end });
                 }
             }
+        }
+        for date in &self.dates {
+            terms.push(Term { text: &date.text, is_marked: date.is_ambiguous, position: date.position });
         }
         terms
     }

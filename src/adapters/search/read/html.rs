@@ -7,9 +7,9 @@ use crate::read::{HEAD_BYTES, Text};
 use crate::words::PARAGRAPH;
 
 const UNSHOWN: &str = "script style template noscript iframe noembed rt rp";
-const BLOCKS: &str = "address article aside blockquote body caption dd details div dl dt fieldset figcaption figure \
-                      footer form h1 h2 h3 h4 h5 h6 header hr legend li main nav ol option p pre section summary table \
-                      text textarea title tr ul";
+const BLOCKS: &str = "address article aside blockquote body caption center dd details dialog div dl dt fieldset \
+                      figcaption figure footer form h1 h2 h3 h4 h5 h6 header hr legend li main menu nav ol option p \
+                      pre section select summary table text textarea title tr ul";
 
 /// Returns whether a text in lower case begins like a web page.
 pub(super) fn is_html(beginning: &str) -> bool {
@@ -19,7 +19,9 @@ pub(super) fn is_html(beginning: &str) -> bool {
         let end = if rest.starts_with("<!--") { "-->" } else { "?>" };
         rest = rest.split_once(end).map_or("", |(_, after)| after.trim_start());
     }
-    ["<!doctype html", "<html", "<head>", "<body", "<meta "].iter().any(|start| rest.starts_with(start))
+    ["<!doctype html", "<html", "<head>", "<body", "<meta ", "<table", "<title>"]
+        .iter()
+        .any(|start| rest.starts_with(start))
 }
 
 pub(super) fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
@@ -59,7 +61,8 @@ pub(super) fn append(html: &str, text: &mut Text) {
         };
         if let Some(open) = &unshown {
             // The end tag of a pronunciation may be left out.
-            if !is_start && (name == *open || name == b"ruby") {
+            let is_end = if is_start { name == b"rb" } else { name == *open || name == b"ruby" };
+            if is_end {
                 unshown = None;
             }
             continue;
@@ -126,6 +129,12 @@ mod tests {
     fn an_empty_script_or_title_does_not_swallow_the_page() {
         let page = b"<html><head><title/><script src='a.js'/></head><body><p>kiln</p></body></html>";
         assert_eq!(Text::extract(page, Format::Html).lines(), "kiln\n");
+    }
+
+    #[test]
+    fn old_blocks_end_a_word_and_a_pronunciation_ends_at_the_next_character() {
+        let page = "<center>a</center><center>b</center><ruby>漢<rt>かん<rb>字</ruby>";
+        assert_eq!(Text::extract(page.as_bytes(), Format::Html).lines(), "a\nb\n漢字");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Reads the text of a mail, or of all mails in an mbox file: the headers that mail programs show, the body, and the
 //! names and texts of the attachments.
 
+use mail_parser::decoders::base64::base64_decode;
+use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 use mail_parser::mailbox::mbox::MessageIterator;
 use mail_parser::{Encoding, Message, MessageParser, MessagePart, MimeHeaders, PartType};
 
@@ -9,11 +11,14 @@ use crate::words::PARAGRAPH;
 
 /// The most mails that are read inside each other.
 const DEPTH_MAX: usize = 8;
+/// A text with `Received:` among this many headers is a mail, even if `From:` comes too late to be seen.
+const RELAYED_HEADERS_MIN: usize = 5;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Returns whether a text in lower case begins with the headers of a mail. A memo may begin with `From:` too, so unless
 /// the file claims to be a mail, it needs a header that only programs write.
 pub(super) fn is_mail(beginning: &str, is_claimed: bool) -> bool {
+    let beginning = beginning.trim_start();
     let lines = beginning.lines().skip(usize::from(beginning.starts_with("from ")));
     let unfolded = lines.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with([' ', '\t']));
     let names: Vec<&str> =
@@ -22,11 +27,12 @@ pub(super) fn is_mail(beginning: &str, is_claimed: bool) -> bool {
     if is_claimed {
         return !names.is_empty();
     }
-    (has("from") || has("return-path")) && (has("received") || has("message-id") || has("mime-version"))
+    let has_sender = has("from") || has("return-path") || (has("received") && names.len() >= RELAYED_HEADERS_MIN);
+    has_sender && (has("received") || has("message-id") || has("mime-version"))
 }
 
 pub(super) fn append(bytes: &[u8], text: &mut Text, depth: usize) {
-    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii_start();
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return append_mail(plain::decode(bytes, None).as_bytes(), text, depth);
     }
@@ -52,8 +58,8 @@ fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
     let decoded = decoded_headers(message);
     let parsed_again = decoded.as_ref().and_then(|headers| MessageParser::default().parse_headers(headers.as_bytes()));
     match &parsed_again {
-        Some(headers) => append_headers(headers, text),
-        None => append_headers(message, text),
+        Some(headers) => append_headers(headers, headers.subject(), text),
+        None => append_headers(message, repaired_subject(message).as_deref().or(message.subject()), text),
     }
     // The plain body is often only a note that the mail is in HTML, so both are read if they differ.
     let mut last_body = String::new();
@@ -80,16 +86,50 @@ fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
 fn decoded_headers(message: &Message<'_>) -> Option<String> {
     let root = message.parts.first()?;
     let raw = message.raw_message.get(root.offset_header as usize..root.offset_body as usize)?;
-    let label = message.parts.iter().find_map(|part| part.content_type()?.attribute("charset"));
-    let declared = label.and_then(|label| encoding_rs::Encoding::for_label_no_replacement(label.as_bytes()));
-    std::str::from_utf8(raw).is_err().then(|| plain::decode(raw, declared))
+    std::str::from_utf8(raw).is_err().then(|| plain::decode(raw, message.parts.iter().find_map(declared_encoding)))
 }
 
-fn append_headers(message: &Message<'_>, text: &mut Text) {
-    append_header("Subject", message.subject(), text);
-    for (name, addresses) in
-        [("From", message.from()), ("To", message.to()), ("Cc", message.cc()), ("Bcc", message.bcc())]
-    {
+fn declared_encoding(part: &MessagePart<'_>) -> Option<&'static encoding_rs::Encoding> {
+    encoding_rs::Encoding::for_label_no_replacement(part.content_type()?.attribute("charset")?.as_bytes())
+}
+
+/// Decodes a subject again if it has broken characters. Programs cut a character between two encoded words (RFC 2047),
+/// or give its encoding a name of their own.
+fn repaired_subject(message: &Message<'_>) -> Option<String> {
+    if !message.subject()?.contains(char::REPLACEMENT_CHARACTER) {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    let mut follows_encoded = false;
+    for word in message.header_raw("Subject")?.split_whitespace() {
+        let decoded = encoded_word(word);
+        if !bytes.is_empty() && (!follows_encoded || decoded.is_none()) {
+            bytes.push(b' ');
+        }
+        follows_encoded = decoded.is_some();
+        bytes.extend_from_slice(decoded.as_deref().unwrap_or(word.as_bytes()));
+    }
+    Some(plain::decode(&bytes, message.parts.iter().find_map(declared_encoding)))
+}
+
+/// Returns the bytes of a word like `=?utf-8?B?7KeA?=`.
+fn encoded_word(word: &str) -> Option<Vec<u8>> {
+    let (_charset, rest) = word.strip_prefix("=?")?.strip_suffix("?=")?.split_once('?')?;
+    match rest.split_once('?')? {
+        ("B" | "b", encoded) => base64_decode(encoded.as_bytes()),
+        (_, encoded) => quoted_printable_decode(encoded.replace('_', "=20").as_bytes()),
+    }
+}
+
+fn append_headers(message: &Message<'_>, subject: Option<&str>, text: &mut Text) {
+    append_header("Subject", subject, text);
+    for (name, addresses) in [
+        ("From", message.from()),
+        ("Reply-To", message.reply_to()),
+        ("To", message.to()),
+        ("Cc", message.cc()),
+        ("Bcc", message.bcc()),
+    ] {
         let people = addresses.into_iter().flat_map(|addresses| addresses.iter());
         let people: Vec<String> =
             people.map(|one| one.name().into_iter().chain(one.address()).collect::<Vec<_>>().join(" ")).collect();
@@ -110,7 +150,7 @@ fn append_header(name: &str, value: Option<&str>, text: &mut Text) {
 
 fn append_part(message: &Message<'_>, part: &MessagePart<'_>, text: &mut Text, depth: usize) {
     match &part.body {
-        PartType::Text(body) => text.push(guessed_text(message, part, body).as_deref().unwrap_or(body)),
+        PartType::Text(body) => append_plain(part, guessed_text(message, part, body).as_deref().unwrap_or(body), text),
         PartType::Html(body) => html::append(guessed_text(message, part, body).as_deref().unwrap_or(body), text),
         PartType::Message(attached) => append_message(attached, text, depth + 1),
         PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
@@ -123,18 +163,31 @@ fn append_part(message: &Message<'_>, part: &MessagePart<'_>, text: &mut Text, d
     }
 }
 
+/// With `delsp=yes`, a space at the end of a line says that the line was wrapped, perhaps inside a word (RFC 3676).
+fn append_plain(part: &MessagePart<'_>, body: &str, text: &mut Text) {
+    let deletes_spaces = part.content_type().and_then(|content_type| content_type.attribute("delsp"));
+    if deletes_spaces.is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
+        text.push(&body.replace(" \r\n", "").replace(" \n", ""));
+    } else {
+        text.push(body);
+    }
+}
+
 /// Decodes a part again if it declares no encoding or the wrong one, as attached CSV files often do.
 fn guessed_text(message: &Message<'_>, part: &MessagePart<'_>, decoded: &str) -> Option<String> {
-    if !decoded.contains(char::REPLACEMENT_CHARACTER) {
+    let is_broken = decoded.contains(char::REPLACEMENT_CHARACTER);
+    // Any bytes are text in an encoding like Latin-1, also those of UTF-8.
+    let may_be_utf8 = !decoded.is_ascii() && declared_encoding(part).is_some_and(encoding_rs::Encoding::is_single_byte);
+    if !is_broken && !may_be_utf8 {
         return None;
     }
     let raw = message.raw_message.get(part.offset_body as usize..part.offset_end as usize)?;
     let bytes = match part.encoding {
         Encoding::None => raw.to_vec(),
-        Encoding::Base64 => mail_parser::decoders::base64::base64_decode(raw)?,
-        Encoding::QuotedPrintable => mail_parser::decoders::quoted_printable::quoted_printable_decode(raw)?,
+        Encoding::Base64 => base64_decode(raw)?,
+        Encoding::QuotedPrintable => quoted_printable_decode(raw)?,
     };
-    Some(plain::decode(&bytes, None))
+    (is_broken || std::str::from_utf8(&bytes).is_ok()).then(|| plain::decode(&bytes, None))
 }
 
 #[cfg(test)]
@@ -152,6 +205,31 @@ mod tests {
         assert_eq!(Text::extract(mail.as_bytes(), Format::Mail).lines(), shown);
         let mbox = format!("From a\n{mail}From b\n{mail}");
         assert_eq!(Text::extract(mbox.as_bytes(), Format::Mail).lines(), shown.repeat(2));
+    }
+
+    fn read(mail: &str) -> String {
+        Text::extract(mail.as_bytes(), Format::Mail).lines()
+    }
+
+    #[test]
+    fn a_character_that_two_encoded_words_share_is_whole() {
+        assert_eq!(
+            read("Subject: Re: =?utf-8?B?R3LD?=\n =?utf-8?Q?=BC=C3=9Fe_an?= Ann\n\n"),
+            "Subject: Re: Grüße an Ann\n"
+        );
+    }
+
+    #[test]
+    fn utf8_that_claims_to_be_latin1_is_read_as_utf8() {
+        assert_eq!(read("Content-Type: text/plain; charset=iso-8859-1\n\nKöln"), "Köln\n");
+    }
+
+    #[test]
+    fn flowed_lines_do_not_split_a_word() {
+        assert_eq!(
+            read("Content-Type: text/plain; format=flowed; DelSp=Yes\n\nstone \nware  \njar"),
+            "stoneware jar\n"
+        );
     }
 
     #[test]

@@ -26,6 +26,8 @@ const UNPACKED_BYTES_MAX: usize = 128 << 20;
 enum Member {
     /// Has its text in elements with the name `t`.
     Runs,
+    /// Has runs that all slides show, and placeholders that none shows.
+    SlideMaster,
     OpenDocument,
     OpenDocumentStyles,
     Workbook,
@@ -35,7 +37,7 @@ enum Member {
 }
 
 /// The name prefixes of the members that are read, in lower case and in the order of reading.
-const MEMBERS: [(&str, Member); 19] = [
+const MEMBERS: [(&str, Member); 21] = [
     ("content.xml", Member::OpenDocument),
     ("styles.xml", Member::OpenDocumentStyles),
     ("word/document", Member::Runs),
@@ -54,6 +56,8 @@ const MEMBERS: [(&str, Member); 19] = [
     ("ppt/slides/slide", Member::Runs),
     ("ppt/diagrams/data", Member::Runs),
     ("ppt/notesslides/notesslide", Member::Runs),
+    ("ppt/slidemasters/slidemaster", Member::SlideMaster),
+    ("ppt/slidelayouts/slidelayout", Member::SlideMaster),
     ("contents/section", Member::Runs),
 ];
 
@@ -92,7 +96,8 @@ pub(super) fn append(zip: &[u8], text: &mut Text) {
             text.is_cut |= unpacked.len() >= limit;
             let xml = String::from_utf8_lossy(&unpacked);
             match kind {
-                Member::Runs => append_runs(&xml, text),
+                Member::Runs => append_runs(&xml, true, text),
+                Member::SlideMaster => append_runs(&xml, false, text),
                 Member::OpenDocument => append_open_document(&xml, true, text),
                 Member::OpenDocumentStyles => append_open_document(&xml, false, text),
                 Member::Workbook => workbook.read_sheet_names(&xml, text),
@@ -110,21 +115,24 @@ pub(super) fn append(zip: &[u8], text: &mut Text) {
 }
 
 /// Programs split a word into several runs wherever its style or history changes, so only some elements end a word.
-fn append_runs(xml: &str, text: &mut Text) {
+fn append_runs(xml: &str, shows_placeholders: bool, text: &mut Text) {
     let mut text_depth = 0_usize;
+    let mut is_shown = true;
     xml::walk(xml, &mut |node| match node {
+        Node::Start("ph", _) => is_shown = shows_placeholders,
+        Node::End("sp" | "pic" | "graphicFrame") => is_shown = true,
         Node::Start("t", _) => text_depth += 1,
         Node::End("t") => text_depth = text_depth.saturating_sub(1),
         Node::Start("noBreakHyphen", _) => text.push("-"),
         Node::Start("p", _) | Node::End("p" | "comment") => text.separate(PARAGRAPH),
         Node::Start("tab" | "ptab", _) => text.separate('\t'),
         Node::Start("br" | "cr" | "lineBreak" | "fwSpace" | "nbSpace", _) => text.separate(' '),
-        Node::Text(piece) if text_depth > 0 => text.push(piece),
+        Node::Text(piece) if is_shown && text_depth > 0 => text.push(piece),
         _ => {}
     });
 }
 
-/// Appends the contents of an OpenDocument file or, of its styles, the headers and footers.
+/// Appends the contents of an OpenDocument file or, of its styles, the headers, footers and the text of master slides.
 fn append_open_document(xml: &str, is_content: bool, text: &mut Text) {
     let is_margin = |name: &str| name.starts_with("header") || name.starts_with("footer");
     let has_text = |name: &str| matches!(name, "p" | "h" | "header-decl" | "footer-decl" | "date-time-decl");
@@ -138,6 +146,11 @@ fn append_open_document(xml: &str, is_content: bool, text: &mut Text) {
             is_shown = attribute(start, "display").is_none_or(|display| display != "false");
         }
         Node::End(name) if !is_content && is_margin(name) => is_shown = false,
+        Node::Start(_, start) if !is_content && attribute(start, "layer").as_deref() == Some("backgroundobjects") => {
+            // A shape with a class is a placeholder.
+            is_shown = attribute(start, "class").is_none_or(|class| is_margin(&class));
+        }
+        Node::End("master-page") => is_shown = false,
         Node::Start(name, _) if has_text(name) => {
             text_depth += 1;
             text.separate(if is_in_cell { '\t' } else { PARAGRAPH });
@@ -181,7 +194,7 @@ mod tests {
     }
 
     fn runs(xml: &str) -> String {
-        read(|text| append_runs(xml, text))
+        read(|text| append_runs(xml, true, text))
     }
 
     #[test]
@@ -204,6 +217,17 @@ mod tests {
         assert_eq!(read(|text| append_open_document(sheet, true, text)), "Q1\njar\t14.03.26\t(2026-03-14)\n");
         let styles = "<text:p>no</text:p><style:header style:display='false'><text:p>no</text:p></style:header>\
                       <style:footer><text:p>Draft</text:p></style:footer>";
+        assert_eq!(read(|text| append_open_document(styles, false, text)), "Draft\n");
+    }
+
+    #[test]
+    fn a_footer_on_a_master_slide_is_read_but_not_its_placeholders() {
+        let master =
+            "<p:sp><p:ph type='title'/><a:p><a:t>Click</a:t></a:p></p:sp><p:sp><a:p><a:t>Draft</a:t></a:p></p:sp>";
+        assert_eq!(read(|text| append_runs(master, false, text)), "Draft\n");
+        let styles = "<draw:frame draw:layer='backgroundobjects'><text:p>Draft<text:page-number>no</text:page-number></text:p>\
+                      </draw:frame><draw:frame draw:layer='backgroundobjects' presentation:class='title'>\
+                      <text:p>Click</text:p></draw:frame>";
         assert_eq!(read(|text| append_open_document(styles, false, text)), "Draft\n");
     }
 

@@ -4,7 +4,9 @@
 use std::ops::Range;
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{BIG5, EUC_KR, Encoding, ISO_2022_JP, SHIFT_JIS, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251};
+use encoding_rs::{
+    BIG5, EUC_KR, Encoding, ISO_2022_JP, SHIFT_JIS, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251, WINDOWS_1252,
+};
 
 use crate::read::{HEAD_BYTES, Text};
 
@@ -151,6 +153,9 @@ fn guess(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encoding
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(&sample, is_whole && sample.len() < SAMPLE_BYTES_MAX);
     let guessed = detector.guess(None, Utf8Detection::Deny);
+    if guessed.is_single_byte() && has_only_signs(&sample) {
+        return WINDOWS_1252;
+    }
     // One or two Korean words are too little for the detector. Russian in capitals has the same bytes, and Big5 has
     // the bytes of CP949's rare syllables only in its extension for Hong Kong.
     let may_be_korean = if guessed == BIG5 {
@@ -161,17 +166,28 @@ fn guess(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encoding
     if may_be_korean && non_ascii < 16 { EUC_KR } else { guessed }
 }
 
-/// Returns whether all that is outside ASCII are the half-width katakana of Shift JIS, as in the files of Japanese banks.
-/// The detector takes them for Cyrillic or Chinese.
+/// Returns whether all that is outside ASCII are signs like `£` that touch no letter. The detector weighs only letters.
+fn has_only_signs(bytes: &[u8]) -> bool {
+    let is_letter = |byte: u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
+    let mut words = bytes.split(|byte| !is_letter(*byte));
+    words.all(|word| word.is_ascii() || matches!(word, [0xA1..=0xBF]))
+}
+
+/// Returns whether a text is Shift JIS with words in half-width katakana, as in the files of Japanese banks and in lists
+/// of names. The detector takes them for Cyrillic or Chinese.
 fn is_half_width_kana(bytes: &[u8]) -> bool {
-    let is_mark = |byte: &u8| matches!(byte, 0xDE | 0xDF);
-    let is_voiced = |pair: &&[u8]| matches!(pair, [0xB3 | 0xB6..=0xC4, 0xDE] | [0xCA..=0xCE, 0xDE | 0xDF]);
-    let marks = bytes.iter().filter(|byte| is_mark(byte)).count();
+    let Some(text) = SHIFT_JIS.decode_without_bom_handling_and_without_replacement(bytes) else { return false };
+    let is_voiced = |pair: &(char, char)| matches!(pair, ('ｳ' | 'ｶ'..='ﾄ', 'ﾞ') | ('ﾊ'..='ﾎ', 'ﾞ' | 'ﾟ'));
+    let marks = text.matches(['ﾞ', 'ﾟ']).count();
     // Chinese and Korean have two bytes for each character, and Russian capitals begin at 0xC0.
-    let is_only_kana = |word: &[u8]| word.len() >= 3 && word.len() % 2 == 1 && word.iter().any(|byte| *byte < 0xC0);
-    bytes.iter().all(|byte| matches!(byte, 0..=0x7F | 0xA1..=0xDF))
-        && marks > 0
-        && marks == bytes.windows(2).filter(is_voiced).count()
+    let is_only_kana = |word: &[u8]| {
+        word.len() >= 3
+            && word.len() % 2 == 1
+            && word.iter().all(|byte| (0xA1..=0xDF).contains(byte))
+            && word.iter().any(|byte| *byte < 0xC0)
+    };
+    marks > 0
+        && marks == text.chars().zip(text.chars().skip(1)).filter(is_voiced).count()
         && bytes.split(u8::is_ascii).any(is_only_kana)
 }
 
@@ -185,7 +201,7 @@ fn is_korean(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use encoding_rs::{GBK, WINDOWS_1250, WINDOWS_1252};
+    use encoding_rs::{GBK, WINDOWS_1250};
 
     use super::*;
 
@@ -227,6 +243,8 @@ mod tests {
             (WINDOWS_1251, "СЧЕТ НА ОПЛАТУ"),
             (SHIFT_JIS, "氏名,金額\n山田,100"),
             (SHIFT_JIS, "1,ﾔﾏﾀﾞ ﾀﾛｳ,100\r\n2,ｽｽﾞｷ ﾊﾅｺ,200"),
+            (SHIFT_JIS, "ｶﾌﾞｼｷｶﾞｲｼｬ ﾔﾏﾀﾞ,山田,ｽｽﾞｷ ﾊﾅｺ"),
+            (WINDOWS_1252, "£100 TOTAL"),
             (ISO_2022_JP, "請求書です"),
             (GBK, "你好，世界"),
             (BIG5, "預算報告"),

@@ -9,6 +9,57 @@ use icu_properties::props::{DefaultIgnorableCodePoint, GeneralCategory, GeneralC
 use icu_properties::{CodePointMapData, CodePointSetData};
 
 const ARABIC_TATWEEL: char = '\u{0640}';
+/// The Latin letters that Unicode does not decompose, such as those with a stroke or a hook, by the ASCII that people
+/// type for them. These are all such letters of ICU's transform `Latin-ASCII` (ICU 72), in lower case. The ICU crates
+/// that fold case and accents have no transforms.
+const LATIN_LETTERS: [(&str, &str); 46] = [
+    ("a", "ᴀᶏⱥ"),
+    ("aa", "ꜳ"),
+    ("ae", "æᴁ"),
+    ("ao", "ꜵ"),
+    ("au", "ꜷ"),
+    ("av", "ꜹꜻ"),
+    ("ay", "ꜽ"),
+    ("b", "ƀƃɓʙᴃᵬᶀ"),
+    ("c", "ƈȼɕᴄꞓ"),
+    ("d", "ðđƌȡɖɗᴅᴆᵭᶁᶑꝱꝺ"),
+    ("db", "ȸ"),
+    ("dz", "ʣʥ"),
+    ("e", "ɇɛᴇᶒᶓⱸ"),
+    ("f", "ƒᵮᶂꜰꝼ"),
+    ("g", "ǥɠɡɢʛᶃꞡ"),
+    ("h", "ħɦɧʜⱨ"),
+    ("hv", "ƕ"),
+    ("i", "ıɨɩɪᵻᶖ"),
+    ("j", "ȷɉɟʝᴊ"),
+    ("k", "ƙᴋᶄⱪꝁꝃꝅꞣ"),
+    ("l", "łƚȴɫɬɭʟᴌᶅⱡꝇꝉꝲ"),
+    ("ll", "ỻ"),
+    ("ls", "ʪ"),
+    ("lz", "ʫ"),
+    ("m", "ɱᴍᵯᶆꝳ"),
+    ("n", "ŋƞȵɲɳɴᵰᶇꝴꞑꞥ"),
+    ("o", "øᴏⱺꝋꝍ"),
+    ("oe", "œɶ"),
+    ("oi", "ƣ"),
+    ("oo", "ꝏ"),
+    ("p", "ƥᴘᵱᵽᶈꝑꝓꝕ"),
+    ("q", "ĸʠꝗꝙ"),
+    ("qp", "ȹ"),
+    ("r", "ɍɼɽɾʀᵲᵳᶉꝵꝶꞧ"),
+    ("s", "ȿʂᵴᶊẜẝꜱꞩ"),
+    ("t", "ŧƫƭȶʈᴛᵵⱦꝷꞇ"),
+    ("th", "þᵺꝥꝧ"),
+    ("ts", "ʦ"),
+    ("u", "ʉᴜᵾᶙ"),
+    ("ue", "ᵫ"),
+    ("v", "ʋᴠᶌỽⱱⱴꝟ"),
+    ("vy", "ꝡ"),
+    ("w", "ᴡⱳ"),
+    ("x", "ᶍ"),
+    ("y", "ƴɏʏỿ"),
+    ("z", "ƶȥɀʐʑᴢᵶᶎⱬ"),
+];
 
 pub fn fold(text: &str) -> String {
     if text.chars().all(|character| character.is_ascii() || is_hangul(character)) {
@@ -44,7 +95,7 @@ pub(super) fn is_invisible(character: char) -> bool {
 pub(super) fn ascii_sign(character: char) -> char {
     match character {
         '\u{2010}'..='\u{2013}' | '\u{2212}' => '-',
-        '\u{2019}' | '\u{02BC}' => '\'',
+        '\u{2018}' | '\u{2019}' | '\u{02B9}' | '\u{02BB}'..='\u{02BD}' => '\'',
         '\u{FF01}'..='\u{FF5E}' => char::from_u32(u32::from(character) - 0xFEE0).unwrap_or(character),
         _ => character,
     }
@@ -63,24 +114,15 @@ fn is_accent(character: char) -> bool {
     [Script::Inherited, Script::Hebrew, Script::Arabic].contains(&CodePointMapData::<Script>::new().get(character))
 }
 
-/// Unicode does not decompose letters with a stroke, or the ligatures that are letters of an alphabet.
+/// Returns what people type for a letter that their keyboard lacks.
 fn base_letters(character: char) -> Option<&'static str> {
-    Some(match character {
-        'æ' => "ae",
-        'đ' | 'ð' => "d",
-        'ħ' => "h",
-        'ı' => "i",
-        'ł' => "l",
-        'ŋ' => "n",
-        'ø' => "o",
-        'œ' => "oe",
-        'ŧ' => "t",
-        'þ' => "th",
+    match character {
         // Persian keyboards have their own yeh and kaf.
-        '\u{06CC}' => "\u{064A}",
-        '\u{06A9}' => "\u{0643}",
-        _ => return None,
-    })
+        '\u{06CC}' => Some("\u{064A}"),
+        '\u{06A9}' => Some("\u{0643}"),
+        _ if character.is_ascii() || CodePointMapData::<Script>::new().get(character) != Script::Latin => None,
+        _ => LATIN_LETTERS.iter().find(|(_, letters)| letters.contains(character)).map(|(base, _)| *base),
+    }
 }
 
 /// Converts the digits of Arabic, Persian, Hindi, Bengali and Thai.
@@ -100,6 +142,7 @@ mod tests {
             "strasse, cafe cafe abc-1 file tonkrug"
         );
         assert_eq!(fold("Łódź Ærø Đà Nẵng İstanbul ışık Œuvre"), "lodz aero da nang istanbul isik oeuvre");
+        assert_eq!(fold("Ɗanjuma ƙasa Ɛʋe Ǥ Oʻzbek"), "danjuma kasa eve g o'zbek");
         assert_eq!(fold("ΟΔΌΣ ёж ٢٠٢٦ كِتَاب שָׁלוֹם"), "οδοσ еж 2026 كتاب שלום");
         assert_eq!(fold(&DecomposingNormalizer::new_nfd().normalize("회의록 がっこう ﾃﾞｰﾀ")), "회의록 がっこう データ");
         assert_eq!(fold("हिन्दी"), "हिन्दी");

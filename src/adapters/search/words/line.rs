@@ -68,6 +68,8 @@ fn line_around(text: &str, shown: Range<usize>) -> String {
         Some((end, _)) => format!("{}…", &after[..end]),
         None => after.to_owned(),
     };
-    let line = format!("{lead}{rest}").replace(char::is_control, " ");
+    // Browsers end a line of a PDF at each soft hyphen, and print the hyphen that shows as a line of its own.
+    let line = format!("{lead}{rest}").replace("\u{AD}\n\u{2010}\n", "").replace("\u{AD}\n", "");
+    let line = line.replace(char::is_control, " ");
     ComposingNormalizer::new_nfc().normalize(&line.split_whitespace().collect::<Vec<_>>().join(" ")).into_owned()
 }

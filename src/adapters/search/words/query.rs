@@ -3,8 +3,11 @@
 
 use std::cmp::Reverse;
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 
+use crate::words::dates::{DATE_SIGN, Date};
 use crate::words::fold::is_in_word;
+use crate::words::pieces::{GROUP_BYTES, begins_like_iban, pieces};
 use crate::words::{Gap, Term, WORD_END, Word, Words, cut, fold, is_digit, korean};
 
 /// Query words with fewer characters must match whole words, because too many words begin with them.
@@ -15,7 +18,13 @@ const JOINED_PREFIX_BYTES_MIN: usize = 5;
 const ACROSS_SPACES_CHARS_MIN: usize = 4;
 /// The index keeps a bit for each clause.
 pub(crate) const CLAUSES_MAX: usize = 63;
-const QUOTES: [char; 9] = ['"', '“', '”', '„', '＂', '«', '»', '「', '」'];
+/// A number with this many digits is the same number however they are grouped.
+const REGROUPED_DIGITS_MIN: usize = 9;
+/// A code like `PO4500` with this many digits is also written `PO 4500`.
+const CODE_DIGITS_MIN: usize = 4;
+const IBAN_BYTES: RangeInclusive<usize> = 15..=34;
+/// The length of a short date, like `4.3.2026`. A date in a text may be shorter than the one in the query.
+const DATE_BYTES: usize = 6;
 
 /// A search for texts that match all of its clauses.
 #[derive(Clone, Debug)]
@@ -24,7 +33,7 @@ pub struct Query {
     pub(crate) clauses: Vec<Clause>,
 }
 
-/// A phrase in quotes, or what was typed without a space. Its words must follow each other.
+/// A phrase in quotes, an identifier, or what was typed without a space. Its words must follow each other.
 #[derive(Clone, Debug)]
 pub(crate) struct Clause {
     /// All groups must match. A group matches if one of its spellings does.
@@ -72,30 +81,15 @@ impl Query {
         let mut clauses = Vec::new();
         for (piece, is_quoted) in pieces(text) {
             if is_quoted {
-                clauses.extend(Clause::new(piece, true));
+                clauses.extend(Clause::new(&piece, true));
             } else {
-                clauses.extend(list_items(piece).filter_map(|item| Clause::new(item, false)));
+                clauses.extend(list_items(&piece).filter_map(|item| Clause::new(item, false)));
             }
         }
         clauses.sort_by_key(|clause| Reverse(clause.bytes));
         clauses.truncate(CLAUSES_MAX);
         (!clauses.is_empty()).then_some(Self { clauses })
     }
-}
-
-/// Splits a query into its phrases and its other words, and tells which of them were in quotes. A quote without a
-/// partner is an ordinary sign.
-fn pieces(text: &str) -> Vec<(&str, bool)> {
-    let between_quotes: Vec<&str> = text.split(QUOTES).collect();
-    let mut pieces = Vec::new();
-    for (index, piece) in between_quotes.iter().enumerate() {
-        if index % 2 == 1 && index + 1 < between_quotes.len() {
-            pieces.push((piece.trim(), true));
-        } else {
-            pieces.extend(piece.split_whitespace().map(|word| (word, false)));
-        }
-    }
-    pieces
 }
 
 /// Splits `kiln,glaze`, but not `9,90`.
@@ -117,7 +111,10 @@ impl Clause {
         }
         let last = words.words.last()?;
         let bytes = last.letters.end;
-        if let Some(spellings) = date_spellings(&words) {
+        if let Some(date) = words.as_date() {
+            return Some(Self { groups: vec![date_spellings(&words, date)], bytes: DATE_BYTES });
+        }
+        if let Some(spellings) = iban_spellings(&words) {
             return Some(Self { groups: vec![spellings], bytes });
         }
         // `INV-42` is not the beginning of `INV-421`.
@@ -136,6 +133,11 @@ impl Clause {
         let mut groups: Vec<Vec<Spelling>> = words.compounds().map(group).collect();
         if let Some(last_group) = groups.last_mut() {
             last_group.extend(padded_decimal(&words));
+        }
+        if let [only_group] = &mut groups[..]
+            && text.starts_with('+')
+        {
+            only_group.extend(with_trunk_prefix(&words));
         }
         let signs = required_signs(&words);
         if !signs.is_empty() {
@@ -227,6 +229,46 @@ fn padded_decimal(words: &Words) -> Option<Spelling> {
     is_decimal.then(|| vec![Probe::new(&padded, decimal.letters.start, Mark::Without)])
 }
 
+/// Spells `+49 30 123456` as `+49 (0)30 123456`.
+fn with_trunk_prefix(words: &Words) -> Option<Spelling> {
+    let (country, rest) = words.words.split_first()?;
+    let mut spelling =
+        vec![Probe::new(words.text_of(country), 0, Mark::Without), Probe::new("0", country.letters.end, Mark::Without)];
+    spelling.extend(rest.iter().map(|word| Probe::new(words.text_of(word), word.letters.start + 1, Mark::Either)));
+    (!rest.is_empty()).then_some(spelling)
+}
+
+/// Spells an IBAN as one word, in groups of four, and as it was typed. Returns `None` unless the words look like one.
+fn iban_spellings(words: &Words) -> Option<Vec<Spelling>> {
+    let iban = words.letters.as_str();
+    let is_iban = IBAN_BYTES.contains(&iban.len())
+        && begins_like_iban(iban)
+        && iban.bytes().all(|byte| byte.is_ascii_alphanumeric())
+        && 2 * iban.matches(is_digit).count() > iban.len()
+        && words.words[1..].iter().all(|word| matches!(word.gap, Gap::Space));
+    if !is_iban {
+        return None;
+    }
+    let group = |start: usize| Probe::new(&iban[start..iban.len().min(start + GROUP_BYTES)], start, Mark::Without);
+    let whole = Probe { is_prefix: true, ..Probe::new(iban, 0, Mark::Either) };
+    Some(vec![vec![whole], (0..iban.len()).step_by(GROUP_BYTES).map(group).collect(), as_typed(words)])
+}
+
+fn as_typed(words: &Words) -> Spelling {
+    words.words.iter().map(|word| Probe::new(words.text_of(word), word.letters.start, Mark::Without)).collect()
+}
+
+/// Spells `PO4500` as `PO 4500`.
+fn split_code(words: &Words, compound: &[Word]) -> Option<Spelling> {
+    let [word] = compound else { return None };
+    let text = words.text_of(word);
+    let (letters, number) = text.split_at(text.find(is_digit)?);
+    let start = word.letters.start;
+    (!letters.is_empty() && number.len() >= CODE_DIGITS_MIN && number.chars().all(is_digit)).then(|| {
+        vec![Probe::new(letters, start, Mark::Without), Probe::new(number, start + letters.len(), Mark::Either)]
+    })
+}
+
 /// Spells a compound word by word, and as one word. `is_open` means that its last word may be only a beginning.
 fn spaced_spellings(words: &Words, compound: &[Word], is_open: bool) -> Vec<Spelling> {
     let mut by_word = Spelling::new();
@@ -235,9 +277,13 @@ fn spaced_spellings(words: &Words, compound: &[Word], is_open: bool) -> Vec<Spel
         by_word.extend(word.suffix.map(|suffix| Probe::new(suffix, word.letters.end, Mark::Without)));
     }
     let mut spellings = vec![by_word];
-    // It must not match other compounds: `2026-1-11` is not `2026-11-1`.
-    spellings
-        .extend(words.joined(compound).map(|text| vec![Probe::new(text, compound[0].letters.start, Mark::Without)]));
+    if let Some(text) = words.joined(compound) {
+        // Other compounds match only a long number: `4-1-11` is not `4-11-1`.
+        let is_long_number = text.len() >= REGROUPED_DIGITS_MIN && text.chars().all(is_digit);
+        let mark = if is_long_number { Mark::Either } else { Mark::Without };
+        spellings.push(vec![Probe::new(text, compound[0].letters.start, mark)]);
+    }
+    spellings.extend(split_code(words, compound));
     for last in spellings.iter_mut().filter_map(|spelling| spelling.last_mut()) {
         last.is_prefix = is_open && last.text.chars().nth(PREFIX_CHARS_MIN - 1).is_some();
     }
@@ -274,31 +320,26 @@ fn character_spellings(text: &str, start: usize) -> Vec<Spelling> {
     }
 }
 
-/// Spells a date as it was typed, and as in ISO 8601. Spreadsheets show a date in the order of their reader's country,
-/// and are indexed with the ISO date. Returns `None` unless the words are a date.
-fn date_spellings(words: &Words) -> Option<Vec<Spelling>> {
-    let [first, second, third] = &words.words[..] else { return None };
-    let number = |word: &Word| if word.letters.len() <= 4 { words.text_of(word).parse::<u32>().ok() } else { None };
-    let [one, two, three] = [number(first)?, number(second)?, number(third)?];
-    let mut dates = match (first.letters.len(), third.letters.len(), second.gap) {
-        _ if second.gap != third.gap => return None,
-        (4, 1 | 2, Gap::Hyphen | Gap::Dot | Gap::Slash) => vec![(one, two, three)],
-        (1 | 2, 4, Gap::Hyphen | Gap::Dot) => vec![(three, two, one)],
-        (1 | 2, 4, Gap::Slash) => vec![(three, two, one), (three, one, two)],
-        _ => return None,
-    };
-    dates.retain(|(_, month, day)| (1..=12).contains(month) && (1..=31).contains(day));
-    if dates.is_empty() {
-        return None;
+/// Spells a date as it was typed, by its term, and as in timestamps and the names of photos. An ambiguous date matches
+/// another one only in the same order, so that `3/4/2026` does not find `4/3/2026`.
+fn date_spellings(words: &Words, date: Date) -> Vec<Spelling> {
+    let by_term = |date: Date, mark: Mark| vec![Probe::new(&date.term(), 0, mark)];
+    let mut spellings = vec![[as_typed(words), required_signs(words)].concat(), by_term(date, Mark::Either)];
+    let mut readings = vec![date];
+    match date.swapped() {
+        Some(swapped) if date.is_ambiguous => {
+            spellings.push(by_term(swapped, Mark::Without));
+            readings.push(swapped);
+        }
+        Some(swapped) => spellings.push(by_term(swapped, Mark::With)),
+        None => {}
     }
-    let as_typed = words.words.iter().map(|word| Probe::new(words.text_of(word), word.letters.start, Mark::Without));
-    let mut spellings: Vec<Spelling> = vec![as_typed.collect()];
-    for (year, month, day) in dates {
+    for Date { year, month, day, .. } in readings {
         let iso = format!("{year:04}{month:02}{day:02}");
         spellings.push([0..4, 4..6, 6..8].map(|part| Probe::new(&iso[part.clone()], part.start, Mark::Without)).into());
         spellings.push(vec![Probe::new(&iso, 0, Mark::Without)]);
     }
-    Some(spellings)
+    spellings
 }
 
 /// A search for names. A word matches anywhere in a name, and wherever it would match in a text.
@@ -309,16 +350,19 @@ pub struct NameQuery {
 
 impl NameQuery {
     pub fn new(text: &str) -> Self {
-        let word = |(piece, is_quoted): (&str, bool)| {
-            // The dot of `.pdf` and the brackets of `(1)` must be in the name.
-            let is_bare = piece.starts_with(is_in_word) && piece.ends_with(is_in_word);
-            (fold(piece), if is_bare { Clause::new(piece, is_quoted) } else { None })
+        let word = |(piece, is_quoted): (String, bool)| {
+            // Any part of a name matches, so a star adds nothing.
+            let starless = if piece.contains(is_in_word) { piece.trim_matches('*') } else { piece.as_str() };
+            // The dot of `.pdf` and the brackets of `(1)` must be in the name, but not those of a telephone number.
+            let is_bare = starless.starts_with(is_in_word) && starless.ends_with(is_in_word);
+            let is_identifier = !is_quoted && piece.contains(' ');
+            (fold(starless), if is_bare || is_identifier { Clause::new(&piece, is_quoted) } else { None })
         };
         let mut pieces = pieces(text);
         pieces.retain(|(piece, _)| !piece.is_empty());
         if pieces.is_empty() {
             // Quotes around nothing are ordinary signs. An empty query matches all names.
-            pieces.push((text.trim(), false));
+            pieces.push((text.trim().to_owned(), false));
         }
         Self { words: pieces.into_iter().map(word).collect() }
     }
@@ -333,7 +377,11 @@ impl NameQuery {
 
 fn matches_words(clause: &Clause, folded_name: &str) -> bool {
     // Most names lack a character of each spelling, which is cheaper to find out than their terms are.
-    let is_possible = |probe: &Probe| probe.text == WORD_END || probe.text.chars().all(|one| folded_name.contains(one));
+    let is_possible = |probe: &Probe| match probe.text.strip_prefix(DATE_SIGN) {
+        // Every way to write a date has the last two digits of its year.
+        Some(date) => folded_name.contains(date.get(2..4).unwrap_or_default()),
+        None => probe.text == WORD_END || probe.text.chars().all(|one| folded_name.contains(one)),
+    };
     if !clause.groups.iter().all(|group| group.iter().any(|spelling| spelling.iter().all(is_possible))) {
         return false;
     }

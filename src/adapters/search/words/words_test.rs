@@ -1,7 +1,40 @@
 use crate::words::{NameQuery, Query};
 
 /// Texts, each with queries that find it and queries that do not. The tests of the index use them, too.
-pub(crate) const CASES: [(&str, &[&str], &[&str]); 21] = [
+pub(crate) const CASES: [(&str, &[&str], &[&str]); 28] = [
+    (
+        "GB29 NWBK 6016 1331 9268 19 and CH93 0076 2011\n6238 5295 7, NL91ABNA0417164300",
+        &[
+            "GB29NWBK60161331926819",
+            "ch9300762011623852957",
+            "NL91 ABNA 0417 1643 00 and",
+            "\"NL91 ABNA 0417 1643 00\"",
+        ],
+        &["GB29 NWBK 1331 6016 9268 19", "NL91 ABNA 0417 1643 01"],
+    ),
+    (
+        "4155552671, +49 (0)30 123456, 040 / 9876543, +33 6 12 34 56 78, 0171 22334455",
+        &["(415) 555-2671", "415 555 2671", "+49 30 123456", "0409876543", "+33612345678", "0171 2233 4455"],
+        &["+49 123456 30", "12 78 34 56"],
+    ),
+    ("555-2671 is not 415 in 2026, 2024 or 2025", &["2024 2025 2026", "2671 415"], &["(415) 555-2671"]),
+    ("VAT DE 123456789, PO#45001234, RE 2026/0042", &["DE123456789", "PO45001234", "RE20260042"], &["DE45001234"]),
+    (
+        "14.03.2026, 5.4.26 or 06.05.26; 2026년 7월 8일에, 2026. 9. 10., 11. März 2027 and March 12th, 2028 at 10.10.10.10",
+        &[
+            "14.3.2026",
+            "2026-03-14",
+            "3/14/26",
+            "2026-05-06",
+            "2026年7月8日",
+            "10 Sep 2026",
+            "2027-03-11",
+            "12 March 2028",
+        ],
+        &["2026-04-05", "2026년 8월 7일", "12 March 2027", "March 11, 2028", "2010-10-10"],
+    ),
+    ("due 03/04/2026", &["3/4/2026", "2026-03-04", "2026-04-03"], &["04/03/2026", "4/3/26"]),
+    ("Hawaiʻi, the brown fox", &["hawaii", "hawai'i", "『brown fox』"], &["『fox brown』"]),
     (
         "Pay INV-2026-0042 by 2026-03-14T10:30:00Z.",
         &["inv-2026-0042", "INV20260042", "0042", "2026-0042", "INV-2026", "INV-2026-004*", "2026-03-14", "10:30"],
@@ -91,6 +124,8 @@ fn the_line_has_most_of_the_query() {
     assert_eq!(line("INV-2026-0042", "INV-2026-0001 paid\nINV-2026-0042 open").unwrap(), "INV-2026-0042 open");
     assert_eq!(line("kiln glaze", "kiln kiln kiln\nglaze\nglaze the kiln\nkiln glaze").unwrap(), "glaze the kiln");
     assert_eq!(line("预算", "前言\n年度预\n算报告\n结束").unwrap(), "年度预 算报告");
+    assert_eq!(line("stoneware", "a stone\u{ad}\n\u{2010}\nwa\u{ad}\nre jar").unwrap(), "a stoneware jar");
+    assert_eq!(line("14 March 2026", "1 March 2026\ndue 14.3.2026\nend").unwrap(), "due 14.3.2026");
     assert_eq!(line("glaze", "kiln"), None);
     let long = format!("{}kiln {}", "before ".repeat(50), "가".repeat(500));
     assert_eq!(line("kiln", &long).unwrap(), format!("…before before kiln {}…", "가".repeat(135)));
@@ -101,6 +136,8 @@ fn names_match_like_texts_and_in_the_middle_of_words() {
     let matches = |query: &str, name: &str| NameQuery::new(query).matches(name);
     assert!(matches("resume LODZ sum", "Résumé Łódź.pdf") && matches("", "a") && !matches("\"\"", "a"));
     assert!(matches("INV-2026-0042 .pdf", "inv_2026_0042.pdf") && !matches("INV-2026-0042", "INV-2025-0042 2026.pdf"));
+    assert!(matches("INV-2026-004* *.pdf", "inv_2026_0042.pdf") && !matches("*", "a"));
+    assert!(matches("2026-04-14", "14.04.26 Minutes.txt") && matches("(415) 555-2671", "Call 4155552671.m4a"));
     assert!(matches("\"annual report\"", "Annual_Report.txt") && !matches("\"annual report\"", "report annual.txt"));
     assert!(
         matches("사업계획서를", "사업 계획서.hwp") && !matches(".pdf", "pdf.txt") && !matches("theme", "the meeting")

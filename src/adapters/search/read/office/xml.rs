@@ -36,13 +36,13 @@ pub(super) fn walk(xml: &str, visit: &mut dyn FnMut(Node<'_>)) {
     }
 }
 
-/// Pronunciations, deleted text, pictures, and the author and date of comments.
+/// Pronunciations, deleted text, pictures, the stand-ins for page numbers, and the author and date of comments.
 fn is_unshown(start: &BytesStart<'_>) -> bool {
     let local_name = start.local_name();
     let local_name: &str = local_name.as_ref();
     let name = start.name();
     let name: &str = name.as_ref();
-    matches!(local_name, "rPh" | "rt" | "ruby-text" | "tracked-changes" | "binary-data" | "creator")
+    matches!(local_name, "rPh" | "rt" | "ruby-text" | "tracked-changes" | "binary-data" | "creator" | "page-number")
         || name == "dc:date"
 }
 
