@@ -273,7 +273,9 @@ def test_links(dav):
     link = call("POST", path=f"{dav.top}/f/a.txt", shareType=3, expireDate="2099-01-02")
     assert (link["expiration"], link["permissions"], int(link["id"]) < 1 << 31) == ("2099-01-02 00:00:00", 1, True)
     assert visitor.get(f"{link['url']}/download").content == b"shared"
-    assert [call("GET", query) for query in (f"?path={dav.top}/f/a.txt", f"?path={dav.top}/f&subfiles=true", f"?path={dav.top}/f", "?shared_with_me=true")] == [[link], [link], [], []]
+    queries = (f"?path={dav.top}/f/a.txt", f"?path={dav.top}/f&subfiles=true", f"?path={dav.top}/f", "")
+    assert [call("GET", query) for query in queries] == [[link], [link], [], [link]]
+    assert [share["path"] for share in call("GET", "?shared_with_me=true")] == ([dav.top] if dav.top else [])
     assert ElementTree.fromstring(dav.ask("GET", f"{shares}/{link['id']}").content).findtext("data/element/url") == link["url"]
     asked = '<propfind xmlns="DAV:"><prop><share-types xmlns="http://owncloud.org/ns"/></prop></propfind>'
     assert dav.ask("PROPFIND", "/f", asked, Depth="1").text.count("<oc:share-type>3<") == 1

@@ -204,6 +204,10 @@ def test_buckets(api):
     api.covers("buckets")
 
 
+def session_of(begun):
+    return urlsplit(begun.headers["Location"]).path.rsplit("/", 1)[1]
+
+
 def test_uploads(drive):
     upload, session = "/files/upload", "/files/upload/{session}"
     stored = drive.ask("post", upload, params={"uploadType": "media", "path": "/up/a.txt"}, data=b"a").json()
@@ -215,7 +219,7 @@ def test_uploads(drive):
 
     begin = {"path": "/up/b.bin", "mode": "add", "client_modified": "2026-11-22T20:00:00Z"}
     begun = drive.ask("post", upload, params={"uploadType": "resumable"}, json=begin)
-    into = {"session": begun.headers["Location"].rsplit("/", 1)[1]}
+    into = {"session": session_of(begun)}
     data = payload(MIB)
     first = drive.ask("put", session, into=into, headers={"Content-Range": f"bytes 0-99/{MIB}"}, data=data[:100])
     assert first.status_code == 308 and first.headers["Range"] == "bytes=0-99"
@@ -227,13 +231,13 @@ def test_uploads(drive):
     assert drive.ask("get", session, into=into).json()["entry"]["path"] == "/up/b.bin"
     stored = {"path": "/up/b.bin", "rev": last.json()["rev"]}
     begun = drive.ask("post", upload, params={"uploadType": "resumable"}, json=begin | {"path": "/up/copy.bin"})
-    into = {"session": begun.headers["Location"].rsplit("/", 1)[1]}
+    into = {"session": session_of(begun)}
     copied = drive.ask("post", session + "/copy", into=into, json=stored | {"first": 100, "bytes": 50, "at": 0})
     assert copied.status_code == 308 and copied.headers["Range"] == "bytes=0-49"
     behind = drive.ask("post", session + "/copy", into=into, json=stored | {"first": MIB, "bytes": 1, "at": 50})
     assert behind.status_code == 416
     given_up = drive.ask("post", upload, params={"uploadType": "resumable"}, json=begin)
-    drive.ask("delete", session, into={"session": given_up.headers["Location"].rsplit("/", 1)[1]})
+    drive.ask("delete", session, into={"session": session_of(given_up)})
 
     parts = "/files/upload/presigned/{upload}"
     begin = {"path": "/up/c.bin", "size": 6 * MIB, "part_size": 5 * MIB}
@@ -422,7 +426,7 @@ def test_shared(drive):
     begin = {"uploadType": "resumable", "path": "/big.bin"}
     for ends_well in [True, False]:
         begun = drive.ask("post", "/s/{token}/upload", params=begin, headers={"X-Upload-Content-Length": "6"}, **visitor)
-        session = visitor | {"into": visitor["into"] | {"session": begun.headers["Location"].rsplit("/", 1)[1]}}
+        session = visitor | {"into": visitor["into"] | {"session": session_of(begun)}}
         first = drive.ask("put", "/s/{token}/upload/{session}", headers={"Content-Range": "bytes 0-2/6"}, data=b"abc", **session)
         assert first.status_code == 308 and first.headers["Range"] == "bytes=0-2"
         if ends_well:

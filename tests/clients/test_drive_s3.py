@@ -223,8 +223,9 @@ def test_what_deletes_most_of_a_drive_is_held(drive_server, in_a_space):
     s3.delete_object(Bucket=bucket, Key=names[-1])
 
 
-def test_what_a_drive_has_not_is_said(s3_of_user, bucket):
-    with pytest.raises(ClientError, match="NotImplemented"):
+def test_what_a_drive_has_not_is_said(s3_of_user, bucket, in_a_space):
+    # Only an administrator may delete a space.
+    with pytest.raises(ClientError, match="AccessDenied" if in_a_space else "NotImplemented"):
         s3_of_user.delete_bucket(Bucket=bucket)
     with pytest.raises(ClientError, match="InvalidBucketName"):
         s3_of_user.create_bucket(Bucket="somebody--drive")

@@ -140,7 +140,8 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
         ("GET", None) if head.uri.path().ends_with("/sharees") => call.sharees().await,
         ("GET", None) if call.is_set("shared_with_me") => call.list_received().await,
         ("GET", None) => match call.follow_path().await? {
-            Some((target, at)) => target.list(at).await,
+            Some((target, Some(at))) => Ok(target.list(Some(at)).await?.into()),
+            Some((_, None)) => call.list_everywhere().await,
             None => Ok(json!([])),
         },
         ("POST", None) => match call.follow_path().await? {
@@ -161,6 +162,10 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
 /// Returns the number by which Nextcloud's API identifies a link. Apps store it as a signed 32-bit number.
 fn number_of(link: LinkId) -> u32 {
     (u128::from_be_bytes(link.0) >> 97) as u32
+}
+
+fn too_many_shares() -> DriveError {
+    DriveError::conflict("too_many_entries", format!("there are more than {LISTED_MAX} shares: use the web page"))
 }
 
 impl ShareCall<'_> {
@@ -193,7 +198,7 @@ impl ShareCall<'_> {
         links.pop().ok_or_else(gone)
     }
 
-    async fn list(&self, at: Option<At>) -> Result<Value> {
+    async fn list(&self, at: Option<At>) -> Result<Vec<Value>> {
         let (entry_filter, folder) = match at {
             Some(at) if self.is_set("subfiles") => (None, Some(self.api.drive().entry(&self.actor, at).await?.path)),
             entry_filter => (entry_filter, None),
@@ -212,13 +217,10 @@ impl ShareCall<'_> {
             shares.extend(wanted.filter_map(|shared| self.link_json(shared)));
             after = page.next;
             if after.is_none() {
-                return Ok(shares.into());
+                return Ok(shares);
             }
         }
-        Err(DriveError::conflict(
-            "too_many_entries",
-            format!("there are more than {LISTED_MAX} links: use the web page"),
-        ))
+        Err(too_many_shares())
     }
 
     async fn create(&self, at: At) -> Result<Value> {

@@ -113,7 +113,11 @@ impl ShareCall<'_> {
         let mut shares = Vec::new();
         let entries: BTreeSet<EntryId> = match entry_filter {
             Some(at) => [drive.entry(&self.actor, at).await?.record.id].into(),
-            None => drive.all_members(&self.actor).await?.into_iter().map(|(entry, _)| entry).collect(),
+            None => {
+                // The members of a whole space are not what its manager has shared.
+                let members = drive.all_members(&self.actor).await?;
+                members.into_iter().map(|(entry, _)| entry).filter(|entry| *entry != EntryId::ROOT).collect()
+            }
         };
         for id in entries {
             let entry = match drive.entry(&self.actor, At::Entry(id)).await {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use http::StatusCode;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
+use serde_json::Value;
 
 use crate::compat::webdav::mounts::{EntryHome, Mount, ResolvedPath};
-use crate::compat::webdav::shares::ShareCall;
+use crate::compat::webdav::shares::{LISTED_MAX, ShareCall, too_many_shares};
 use crate::error::{DriveError, Result};
 
 impl ShareCall<'_> {
@@ -42,6 +43,20 @@ impl ShareCall<'_> {
             return Err(DriveError::conflict("conflict", "two shares have this number: use the web page"));
         }
         Ok(call)
+    }
+
+    /// Lists the shares of the user's own drive and of the spaces that they manage.
+    pub(super) async fn list_everywhere(&self) -> Result<Value> {
+        let mut shares = self.list(None).await?;
+        for mount in self.mounts().all().await? {
+            if mount.is_managed() {
+                shares.extend(self.in_space(mount).await?.list(None).await?);
+                if shares.len() > LISTED_MAX {
+                    return Err(too_many_shares());
+                }
+            }
+        }
+        Ok(shares.into())
     }
 
     async fn in_space(&self, mount: Arc<Mount>) -> Result<Self> {
