@@ -452,7 +452,8 @@ def test_after_a_takeover_the_brokers_get_what_they_got_from_minio(brokers, tmp_
         assert observe(s3) == from_minio
 
         brokers["amqp"].subscribe("later")
-        start.mc("admin", "config", "set", "s", "notify_amqp:later", f"url={amqp_url}", "routing_key=later")
+        start.mc("admin", "config", "set", "s", "notify_amqp:later", f"url={amqp_url}", "routing_key=later", "internal=false")
+        assert "arn:minio:sqs::later:amqp" in start.answers("admin", "info", "s")[0]["info"]["sqsARN"]
         notify(s3, "same", ["later:amqp"])
         s3.put_object(Bucket="same", Key="hot", Body=b"x")
         assert sizes(wait_until("it has arrived", lambda: brokers["amqp"].take("later"))) == [1]

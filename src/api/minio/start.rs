@@ -35,6 +35,7 @@ use crate::operator::subsystems::{self, Targets};
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
 use crate::start::config_file::ConfigFile;
 use crate::start::environment::Environment;
+pub(crate) use crate::start::environment::switch;
 pub use crate::start::flags::parse_duration;
 use crate::start::trial::Trial;
 use crate::start::volumes::{MultiHost, Volumes};

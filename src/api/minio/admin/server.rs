@@ -1,6 +1,7 @@
 //! `mc admin info` and `mc quota`.
 
 use onggi_admin::message::LocalDisk;
+use onggi_cluster::metadata::notification::target_arn;
 use onggi_s3::reply::Reply;
 use onggi_services::{BucketName, CredentialCheck, Principal};
 use serde::Deserialize;
@@ -24,7 +25,10 @@ struct Quota {
 impl Call<'_> {
     pub(super) async fn info(&self) -> Result<Reply> {
         self.caller.require_operator("ServerInfo")?;
-        Ok(json_reply(&info(&*self.endpoints.surveys.current(self.context).await?)))
+        let mut reply = info(&*self.endpoints.surveys.current(self.context).await?);
+        let targets = self.context.services.notifications.targets().await?;
+        reply["sqsARN"] = targets.iter().map(|(target, _)| target_arn(&target.name)).collect();
+        Ok(json_reply(&reply))
     }
 
     fn bucket(&self) -> Result<BucketName> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::start::switch;
 use crate::takeover::config::Config;
 
 pub type Values = BTreeMap<String, String>;
@@ -186,6 +187,11 @@ fn default_in(list: &'static str, key: &str) -> Option<&'static str> {
     keys(list).find(|(known, _)| *known == key).map(|(_, default)| default)
 }
 
+/// MinIO has several words for `off`.
+pub fn is_default(default: &str, value: &str) -> bool {
+    value == default || (default == "off" && switch(value) == Some(false))
+}
+
 impl Subsystem {
     fn keys(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
         keys(self.translated).chain(keys(self.tuning)).chain(keys(self.refused))
@@ -265,7 +271,7 @@ pub fn set(current: &Targets, text: &str) -> Result<Targets, String> {
             if key != "comment" && !subsystem.keys().any(|(known, _)| known == key.as_str()) {
                 return Err(format!("`{}` has no key `{key}`", subsystem.name));
             }
-            if default_in(subsystem.refused, key).is_some_and(|default| default != value.as_str()) {
+            if default_in(subsystem.refused, key).is_some_and(|default| !is_default(default, value)) {
                 return Err(format!("`{} {key}` is refused, because Onggi would not enforce it", subsystem.name));
             }
         }

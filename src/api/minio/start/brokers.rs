@@ -74,9 +74,7 @@ impl Target {
         for (key, default, treatment) in subsystems::keys_of(subsystem) {
             let variable = target.variable(key);
             let Some(value) = environment.take(&variable) else { continue };
-            let is_default = value == default
-                || (default == "off" && switch(&value) == Some(false))
-                || (key == "compression_codec" && value == "none");
+            let is_default = subsystems::is_default(default, &value) || (key == "compression_codec" && value == "none");
             if !is_enabled || is_default || QUEUE_KEYS.contains(&key) {
                 continue;
             }

@@ -397,7 +397,7 @@ pub(super) fn allow_if_loopback(host: &str, variable: &str, settings: &mut Setti
     }
 }
 
-pub(super) fn switch(value: &str) -> Option<bool> {
+pub(crate) fn switch(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "on" | "true" | "1" | "t" | "yes" | "enabled" => Some(true),
         "off" | "false" | "0" | "f" | "no" | "disabled" => Some(false),
