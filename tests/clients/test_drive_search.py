@@ -147,6 +147,27 @@ def test_formats(server, in_a_space):
         assert ana.finds(query) == [path]
 
 
+def test_a_pdf_that_is_attached_to_a_mail_is_read_or_the_mail_is_named(server):
+    sam = Person(server, "sam")
+    sam.put("/a.pdf", pdf("Kiln"))
+    if "Landlock" in sam.session.get(f"{sam.url}/files/thumbnail?path=/a.pdf", timeout=60).text:
+        pytest.skip("NOT TESTED: PDFs need Landlock")
+
+    def mail(*attached):
+        message = EmailMessage()
+        message["From"] = "ann@example.org"
+        for attachment in attached:
+            message.add_attachment(attachment, "application", "pdf", filename="invoice.pdf")
+        return bytes(message)
+
+    sam.put("/two.mbox", b"From a\n" + mail(pdf("Celadon")) + b"From b\n" + mail(pdf("INV-2026-0042")))
+    sam.put("/many.eml", mail(*[pdf("Jar")] * 10, pdf("INV-2026-0042")))
+    page = sam.page("INV-2026-0042")
+    assert [[hit["entry"]["path"] for hit in page[name]] for name in ["hits", "partly_searched"]] == [["/two.mbox"], ["/many.eml"]]
+    assert (sam.finds("celadon"), sam.finds("jar")) == (["/two.mbox"], ["/many.eml"])
+    assert [hit["entry"]["path"] for hit in sam.page("tenmoku")["partly_searched"]] == ["/many.eml"]
+
+
 def test_identifiers_and_phrases_match_in_order(server, tmp_path, in_a_space):
     lea = Person(server, "lea", in_a_space=in_a_space)
     lea.put("/right.txt", "INV-2026-0001 paid\nINV-2026-0042 open\nThe annual report: 9,90 to ann.lee@example.org, H52.1 - hatt’s Łódź".encode())

@@ -4,7 +4,7 @@
 //! Invariant: a reader that leaves out text because of a limit says so.
 
 mod html;
-mod mail;
+pub mod mail;
 mod office;
 mod pdf;
 pub mod plain;
@@ -96,6 +96,13 @@ impl Text {
             Format::Mail => mail::append(bytes, self, depth),
             Format::Pdf => {}
         }
+    }
+
+    /// Appends another text as a new paragraph.
+    pub fn append(&mut self, other: &Self) {
+        self.separate(PARAGRAPH);
+        self.push(&other.text);
+        self.is_cut |= other.is_cut;
     }
 
     pub fn truncate(&mut self, bytes: usize) {

@@ -1,5 +1,5 @@
 //! Reads the text of a mail, or of all mails in an mbox file: the headers that mail programs show, the body, and the
-//! names and texts of the attachments.
+//! names and texts of the attachments. Attached PDFs are handed out, because another program reads them.
 
 use mail_parser::decoders::base64::base64_decode;
 use mail_parser::decoders::quoted_printable::quoted_printable_decode;
@@ -13,6 +13,7 @@ use crate::words::PARAGRAPH;
 const DEPTH_MAX: usize = 8;
 /// A text with `Received:` among this many headers is a mail, even if `From:` comes too late to be seen.
 const RELAYED_HEADERS_MIN: usize = 5;
+const ATTACHMENT: &str = "Attachment";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Returns whether a text in lower case begins with the headers of a mail. A memo may begin with `From:` too, so unless
@@ -32,22 +33,61 @@ pub(super) fn is_mail(beginning: &str, is_claimed: bool) -> bool {
 }
 
 pub(super) fn append(bytes: &[u8], text: &mut Text, depth: usize) {
+    each_message(bytes, &mut |message| append_message(message, text, depth));
+}
+
+/// Returns one of the PDFs that are attached to the mails of a file, counted from 0. It must run in a sandbox.
+pub fn attached_pdf(bytes: &[u8], mut number: usize) -> Option<Vec<u8>> {
+    let mut wanted = None;
+    each_message(bytes, &mut |message| {
+        let pdfs = attached_pdfs(message, 0);
+        if wanted.is_none() {
+            wanted = pdfs.get(number).map(|pdf| pdf.to_vec());
+            number = number.saturating_sub(pdfs.len());
+        }
+    });
+    wanted
+}
+
+fn attached_pdfs<'a>(message: &'a Message<'_>, depth: usize) -> Vec<&'a [u8]> {
+    let mut pdfs = Vec::<&[u8]>::new();
+    for part in &message.parts {
+        match &part.body {
+            PartType::Message(attached) if depth < DEPTH_MAX => pdfs.extend(attached_pdfs(attached, depth + 1)),
+            PartType::Binary(bytes) | PartType::InlineBinary(bytes) if format_of(part, bytes) == Some(Format::Pdf) => {
+                pdfs.push(bytes);
+            }
+            _ => {}
+        }
+    }
+    pdfs
+}
+
+fn format_of(part: &MessagePart<'_>, bytes: &[u8]) -> Option<Format> {
+    Format::detect(bytes, Format::claimed(part.attachment_name().unwrap_or_default(), ""))
+}
+
+fn each_message(bytes: &[u8], visit: &mut dyn FnMut(&Message<'_>)) {
+    let mut parse = |mail: &[u8]| {
+        if let Some(message) = MessageParser::default().parse(mail) {
+            visit(&message);
+        }
+    };
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii_start();
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return append_mail(plain::decode(bytes, None).as_bytes(), text, depth);
+        return parse(plain::decode(bytes, None).as_bytes());
     }
     if !bytes.starts_with(b"From ") {
-        return append_mail(bytes, text, depth);
+        return parse(bytes);
     }
     for mail in MessageIterator::new(bytes).map_while(Result::ok) {
-        append_mail(mail.contents(), text, depth);
+        parse(mail.contents());
     }
 }
 
-fn append_mail(bytes: &[u8], text: &mut Text, depth: usize) {
-    if let Some(message) = MessageParser::default().parse(bytes) {
-        append_message(&message, text, depth);
-    }
+/// Returns whether the text of a mail names an attachment.
+pub fn has_attachments(text: &Text) -> bool {
+    text.text.contains(&format!("{ATTACHMENT}: "))
 }
 
 fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
@@ -65,7 +105,7 @@ fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
     let mut last_body = String::new();
     for (id, part) in (0_u32..).zip(&message.parts) {
         if let Some(name) = part.attachment_name() {
-            append_header("Attachment", Some(name), text);
+            append_header(ATTACHMENT, Some(name), text);
         }
         if message.html_body.contains(&id) || message.text_body.contains(&id) {
             let mut body = Text::default();
@@ -154,8 +194,7 @@ fn append_part(message: &Message<'_>, part: &MessagePart<'_>, text: &mut Text, d
         PartType::Html(body) => html::append(guessed_text(message, part, body).as_deref().unwrap_or(body), text),
         PartType::Message(attached) => append_message(attached, text, depth + 1),
         PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
-            let claimed = Format::claimed(part.attachment_name().unwrap_or_default(), "");
-            if let Some(format) = Format::detect(bytes, claimed) {
+            if let Some(format) = format_of(part, bytes) {
                 text.append_file(bytes, format, depth + 1);
             }
         }

@@ -9,8 +9,9 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{ExitCode, ExitStatus};
 use std::sync::{Arc, Once};
+use std::time::Duration;
 
 use futures::StreamExt;
 use onggi_cluster::id::{EntryId, OwnerKey};
@@ -18,10 +19,11 @@ use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_search::index::Document;
 use onggi_search::read::plain::Decoder;
-use onggi_search::read::{Format, Text};
+use onggi_search::read::{Format, Text, mail};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use rustix::process::Signal;
+use tokio::time::timeout;
 
 use crate::BoxError;
 use crate::drive::contents::run_blocking;
@@ -36,6 +38,11 @@ const PARSED: [(&str, Format); 3] = [("office", Format::Office), ("html", Format
 /// The arguments for the text of a PDF in the order of drawing, and of reading.
 const PDF_AS_DRAWN: &str = "pdf-as-drawn";
 const PDF_AS_READ: &str = "pdf";
+/// The argument for the bytes of a PDF that is attached to a mail. Its number follows.
+const ATTACHED_PDF: &str = "attached-pdf";
+/// The limits for the attached PDFs of one file. The time leaves enough of the file's own limit for the mail itself.
+const ATTACHED_PDFS_MAX: usize = 10;
+const ATTACHED_PDFS_TIME_MAX: Duration = Duration::from_secs(20);
 /// The exit code of a process that has left out text.
 const CUT: u8 = 78;
 /// Limit for the files that a process reads, which are held in memory whole.
@@ -184,30 +191,22 @@ impl Extractor {
         source: &TextSource,
         format: Format,
     ) -> Result<Arc<Text>, BoxError> {
-        let unread = || Arc::new(Text { text: String::new(), is_cut: true });
         let bytes = source.file.revision.bytes;
         if bytes > SOURCE_BYTES_MAX.min(self.job_bytes / 3) {
-            return Ok(unread());
+            return Ok(Arc::new(unread()));
         }
-        let parsed = PARSED.iter().find(|(_, parsed)| *parsed == format);
-        let arguments = match parsed {
-            Some((name, _)) => vec![OsString::from(name)],
-            None => {
-                let Some(program) = sandbox::find_program("pdftotext") else {
-                    self.warn_of_pdfs("pdftotext is not in PATH; install poppler-utils and poppler-data");
-                    return Ok(unread());
-                };
-                vec![OsString::from(PDF_AS_DRAWN), program.into()]
-            }
-        };
         let input = sandbox::file_in_memory()?;
         let mut offset = 0_u64;
         let sink = |piece: &[u8]| input.write_all_at(piece, offset).map(|()| offset += piece.len() as u64);
         copy(drive, &source.file, bytes, sink).await?;
-        let mut text = self.run_process(&arguments, &input, bytes).await?;
-        if format == Format::Pdf && !text.text.trim().is_empty() && 2 * text.text.len() < self.text_bytes_max {
-            let as_read = self.run_process(&[OsString::from(PDF_AS_READ), arguments[1].clone()], &input, bytes).await?;
-            text = run_blocking(move || Text::from_pdf(&text, &as_read)).await?;
+        let mut text = match PARSED.iter().find(|(_, parsed)| *parsed == format) {
+            Some((name, _)) => self.read_text(&[OsString::from(name)], &input, bytes).await?,
+            None => self.read_pdf(&input, bytes).await?,
+        };
+        if format == Format::Mail && mail::has_attachments(&text) {
+            let appended = timeout(ATTACHED_PDFS_TIME_MAX, self.append_attached_pdfs(&input, bytes, &mut text)).await;
+            let is_complete = appended.unwrap_or(Ok(false))?;
+            text.is_cut |= !is_complete;
         }
         text.truncate(self.text_bytes_max);
         text.text.shrink_to_fit();
@@ -216,15 +215,55 @@ impl Extractor {
         Ok(text)
     }
 
-    async fn run_process(&self, arguments: &[OsString], input: &File, input_bytes: u64) -> Result<Text, BoxError> {
+    /// `held_bytes` is the part of the job's memory that its files take.
+    async fn read_pdf(&self, pdf: &File, held_bytes: u64) -> Result<Text, BoxError> {
+        let Some(program) = sandbox::find_program("pdftotext") else {
+            self.warn_of_pdfs("pdftotext is not in PATH; install poppler-utils and poppler-data");
+            return Ok(unread());
+        };
+        let as_drawn = self.read_text(&[PDF_AS_DRAWN.into(), program.clone().into()], pdf, held_bytes).await?;
+        if as_drawn.text.trim().is_empty() || 2 * as_drawn.text.len() >= self.text_bytes_max {
+            return Ok(as_drawn);
+        }
+        let as_read = self.read_text(&[PDF_AS_READ.into(), program.into()], pdf, held_bytes).await?;
+        Ok(run_blocking(move || Text::from_pdf(&as_drawn, &as_read)).await?)
+    }
+
+    /// Appends the texts of a mail's PDFs, and returns whether these were all.
+    async fn append_attached_pdfs(&self, mail: &File, mail_bytes: u64, text: &mut Text) -> Result<bool, BoxError> {
+        for number in 0..=ATTACHED_PDFS_MAX {
+            let arguments = [ATTACHED_PDF.into(), number.to_string().into()];
+            let (status, pdf) = self.run_process(&arguments, mail, mail_bytes).await?;
+            let pdf_bytes = pdf.metadata()?.len();
+            if !status.success() || pdf_bytes == 0 {
+                return Ok(status.success());
+            }
+            if number < ATTACHED_PDFS_MAX {
+                text.append(&self.read_pdf(&pdf, mail_bytes + pdf_bytes).await?);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn run_process(
+        &self,
+        arguments: &[OsString],
+        input: &File,
+        held_bytes: u64,
+    ) -> Result<(ExitStatus, File), BoxError> {
         let mut input = input.try_clone()?;
         input.rewind()?;
         let arguments = [&[OsString::from(COMMAND)], arguments].concat();
-        let (status, output) = sandbox::run(arguments, input, self.job_bytes - input_bytes).await?;
+        let (status, output) = sandbox::run(arguments, input, self.job_bytes.saturating_sub(held_bytes)).await?;
         // The machine is short of memory or the server is stopping, which says nothing about the file.
         if [Signal::KILL, Signal::TERM, Signal::INT].iter().any(|signal| status.signal() == Some(signal.as_raw())) {
             return Err("the process that extracts text was stopped".into());
         }
+        Ok((status, output))
+    }
+
+    async fn read_text(&self, arguments: &[OsString], input: &File, held_bytes: u64) -> Result<Text, BoxError> {
+        let (status, output) = self.run_process(arguments, input, held_bytes).await?;
         let is_unconfined = status.code() == Some(sandbox::NOT_CONFINED.into());
         if is_unconfined {
             self.warn_of_pdfs("pdftotext runs only with Landlock; enable it in the kernel (Linux 5.13)");
@@ -237,6 +276,10 @@ impl Extractor {
         let text = String::from_utf8(written).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into());
         Ok(Text { text, is_cut })
     }
+}
+
+fn unread() -> Text {
+    Text { text: String::new(), is_cut: true }
 }
 
 async fn copy(
@@ -261,9 +304,15 @@ pub fn run_if_requested() -> Option<ExitCode> {
     (arguments.next()? == COMMAND).then(|| run(arguments.next(), arguments.next()).unwrap_or(ExitCode::FAILURE))
 }
 
-fn run(format: Option<OsString>, program: Option<OsString>) -> anyhow::Result<ExitCode> {
+fn run(format: Option<OsString>, argument: Option<OsString>) -> anyhow::Result<ExitCode> {
     let name = format.unwrap_or_default();
-    if let Some(program) = program {
+    if name == ATTACHED_PDF {
+        let number = argument.unwrap_or_default().to_string_lossy().parse()?;
+        io::stdout().write_all(&mail::attached_pdf(&sandbox::confined_input()?, number).unwrap_or_default())?;
+        io::stdout().flush()?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if let Some(program) = argument {
         let arguments = if name == PDF_AS_DRAWN { "-q -enc UTF-8 -raw - -" } else { "-q -enc UTF-8 - -" };
         return sandbox::exec_confined(Path::new(&program), arguments);
     }
