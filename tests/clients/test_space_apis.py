@@ -154,8 +154,16 @@ def test_an_id_names_nothing_in_another_drive(space, drive_server, dropbox, peop
 
     listed = files.list(q=f"'{space.id}' in parents").execute()["files"]
     assert [(file["name"], file["driveId"], file["parents"]) for file in listed] == [("f", space.id, [space.id])]
-    everywhere = files.list(q="name = 'a.txt'", corpora="allDrives", includeItemsFromAllDrives=True).execute()
-    assert ([file["id"] for file in everywhere["files"]], everywhere["incompleteSearch"]) == ([own_id], True)
+    for order in ({}, {"orderBy": "name"}):
+        for size in (1, 2, 3, 100):
+            found, request = [], files.list(corpora="allDrives", includeItemsFromAllDrives=True, pageSize=size, **order)
+            while request is not None:
+                page = request.execute()
+                assert len(page["files"]) <= size
+                found += [(file.get("driveId", ""), file["path"]) for file in page["files"]]
+                request = files.list_next(request, page)
+            assert sorted(found) == [(drive, path) for drive in ("", space.id) for path in ("/f", "/f/a.txt")]
+    assert [file["id"] for file in files.list(q="name = 'a.txt'").execute()["files"]] == [own_id]
     assert status_of(files.list(q="'root' in parents", corpora="drive", driveId=space.id)) == 404
     assert status_of(files.list(corpora="drive")) == 400
 
@@ -193,5 +201,7 @@ def test_roles_in_googles_api(space, people):
     editor.files().delete(fileId=id).execute()
     of_viewer, of_editor = (follow(client, token, driveId=space.id)[0][id] for client in (viewer, editor))
     assert (of_viewer["removed"], "file" in of_viewer, of_editor["file"]["trashed"]) == (True, False, True), "a viewer sees no trash"
+    for client, trash in [(viewer, []), (editor, [id])]:
+        assert [file["id"] for file in client.files().list(q="trashed = true", corpora="allDrives").execute()["files"]] == trash
     assert status_of(viewer.changes().list(pageToken=token)) == 410
     assert editor.files().update(fileId=id, body={"trashed": False}).execute()["path"] == "/f/a.txt"

@@ -111,6 +111,11 @@ pub fn dropbox_header(token: &str, path: &str) -> Option<(&'static str, String)>
     path.starts_with("/2/").then(|| ("dropbox-api-path-root", path_root.to_string()))
 }
 
+/// Returns the id of the space in which the holder of the token works, if they do.
+pub fn space_id(token: &str) -> Option<String> {
+    place_of(token).map(|(_, root)| namespace(&root).to_owned())
+}
+
 fn place_of(token: &str) -> Option<(String, String)> {
     SPACES.with_borrow(|spaces| spaces.as_ref()?.get(token).cloned())
 }

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::client::Client;
 use super::description::{Operation, operations};
 use crate::accounts::web::form;
+use crate::drive::place::{self, also_in_a_space};
 use crate::node::Node;
 
 const DROPBOX: &str = include_str!("../../../src/api/drive/compat/dropbox.rs");
@@ -65,6 +66,8 @@ struct OwnedResources {
     cursor: Value,
     /// The root of a folder that is shared with another user.
     root: String,
+    /// The root of the whole drive, as a space has one.
+    top: String,
 }
 
 impl OwnedResources {
@@ -82,14 +85,16 @@ impl OwnedResources {
         let folder = ana.call("/files/metadata", json!({ "path": "/folder" })).await.ok();
         let users = ana.node.admin_json(&["user", "list"]);
         let ana_herself = users["users"].as_array().unwrap().iter().find(|user| user["name"] == "ana").unwrap();
+        let owner = place::space_id(&ana.token).unwrap_or_else(|| ana_herself["id"].to_string());
         Self {
             trashed: deleted["trashed"].clone(),
-            session: begun.rsplit_once('/').unwrap().1.to_owned(),
+            session: begun.split('?').next().unwrap().rsplit_once('/').unwrap().1.to_owned(),
             presigned: presigned["upload"].clone(),
             link: ana.call("/links/create", json!({ "path": "/secret.txt" })).await.ok(),
             offer: ana.call("/transfers/create", json!({ "path": "/folder", "user": "root" })).await.ok(),
             cursor: ana.call("/files/list", json!({ "path": "" })).await.ok()["cursor"].clone(),
-            root: format!("{}-{}", ana_herself["id"], &folder["id"].as_str().unwrap()["id:".len()..]),
+            root: format!("{owner}-{}", &folder["id"].as_str().unwrap()["id:".len()..]),
+            top: format!("{owner}-0000000000000001"),
             file,
         }
     }
@@ -240,10 +245,12 @@ async fn nobody_reaches_the_tree_of_another_user() {
             told.body
         );
 
-        let within = format!("{path}{}root={}", if path.contains('?') { '&' } else { '?' }, things.root);
-        let told = bob.send(method.clone(), &within, &[], body.into()).await;
-        // The status is 400 if the operation does not support shared folders.
-        assert!(matches!(told.status.as_u16(), 400 | 404), "{method} {within}: {:?}", told.body);
+        for root in [&things.root, &things.top] {
+            let within = format!("{path}{}root={root}", if path.contains('?') { '&' } else { '?' });
+            let told = bob.send(method.clone(), &within, &[], body.clone().into()).await;
+            // The status is 400 if the operation does not support shared folders.
+            assert!(matches!(told.status.as_u16(), 400 | 404), "{method} {within}: {:?}", told.body);
+        }
     }
     assert_eq!(bob.paths("").await, Vec::<String>::new());
     things.check(&ana).await;
@@ -309,3 +316,5 @@ async fn a_link_with_a_password_is_closed_at_each_of_its_routes() {
         assert_eq!(told.status.as_u16(), 401, "{method} {path}");
     }
 }
+
+also_in_a_space!(nobody_reaches_the_tree_of_another_user);

@@ -18,6 +18,8 @@ pub struct Space {
     pub id: UserId,
     pub title: String,
     pub member: MemberRecord,
+    /// The user as an actor in the space.
+    pub actor: Actor,
 }
 
 /// Returns the spaces of a user, in the order of their ids. `own` is the user in their own drive.
@@ -28,7 +30,7 @@ pub async fn list(api: &DriveApi, own: &Actor) -> Result<Vec<Space>> {
     let mut titles = api.shares().titles(shares.iter().map(|shared| shared.root.owner).collect()).await?;
     let spaces = shares.into_iter().map(|shared| {
         let id = shared.root.owner;
-        Space { id, title: titles.remove(&id).unwrap_or(shared.name), member: shared.member }
+        Space { id, title: titles.remove(&id).unwrap_or(shared.name), member: shared.member, actor: shared.actor }
     });
     Ok(spaces.collect())
 }

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri};
-use onggi_cluster::id::EntryId;
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{MemberRole, TrashRecord};
@@ -15,7 +15,7 @@ use crate::compat::google::drives::{enter_by_drive, enter_by_file, enter_by_pare
 use crate::compat::google::google_error::Result;
 use crate::compat::google::google_metadata::{FOLDER_TYPE, GoogleFile, GoogleMetadata, file_id};
 use crate::compat::google::query::{FileQuery, FileSortKey, Order};
-use crate::compat::spaces::{self, FileId};
+use crate::compat::spaces::{self, FileId, space_of};
 use crate::error::DriveError;
 use crate::operations::download;
 use crate::request::{self, OwnDrive};
@@ -160,6 +160,11 @@ pub struct ListQuery {
     order_by: Option<String>,
     corpora: Option<String>,
     drive_id: Option<String>,
+    #[serde(default)]
+    include_items_from_all_drives: bool,
+    /// The earlier name of `includeItemsFromAllDrives`.
+    #[serde(default)]
+    include_team_drive_items: bool,
 }
 
 #[derive(Serialize)]
@@ -182,63 +187,58 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(own): OwnDrive, uri: Uri
     let parameters: ListQuery = argument::query("files.list", &uri)?;
     let not_understood = |term: String| DriveError::invalid(format!("not supported: {term}"));
     let query = FileQuery::parse(&parameters.q).map_err(not_understood)?;
-    let parent = query.parent.as_ref();
-    let is_incomplete = match (parameters.corpora.as_deref(), &parameters.drive_id) {
-        (None | Some("user"), None) | (None | Some("drive"), Some(_)) => false,
-        // A listing is of one drive. Google's clients know this flag as the advice to ask for each drive by itself.
-        (Some("allDrives"), None) => parent.is_none() && !spaces::list(&api, &own).await?.is_empty(),
+    let drives = listed_drives(&api, own, &parameters, &query).await?;
+    let limit = parameters.page_size.unwrap_or(PAGE_FILES).clamp(1, PAGE_FILES_MAX);
+    let token = parameters.page_token.as_deref();
+    let Some(order) = parameters.order_by.as_deref().filter(|order| !order.is_empty()) else {
+        return page(&api, &drives, &query, token, limit).await.map(Json);
+    };
+    let order = Order::parse(order).map_err(not_understood)?;
+    let after = token.map(|token| {
+        let sort_key = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<FileSortKey>(&bytes).ok());
+        sort_key.ok_or_else(invalid_token)
+    });
+    let files = all_matching(&api, &drives, &query).await?;
+    let (files, end) = order.page(files, after.transpose()?.as_ref(), limit);
+    let next = end.map(|end| api.searches().seal(&serde_json::to_vec(&end).unwrap_or_default()));
+    Ok(Json(FileList::new(files, next)))
+}
+
+fn invalid_token() -> DriveError {
+    DriveError::invalid("the page token is not valid")
+}
+
+/// Returns the caller in each drive that a listing covers: their own first, and spaces in the order of their ids.
+async fn listed_drives(api: &DriveApi, own: Actor, parameters: &ListQuery, query: &FileQuery) -> Result<Vec<Actor>> {
+    let includes_spaces = match (parameters.corpora.as_deref(), parameters.drive_id.as_deref()) {
+        (None | Some("drive"), id @ Some(_)) => return Ok(vec![enter_by_drive(api, own, id).await?]),
+        (None | Some("user"), None) => parameters.include_items_from_all_drives || parameters.include_team_drive_items,
+        (Some("allDrives"), None) => true,
         (Some("domain"), _) => {
             let message = "`corpora` cannot be `domain`: see docs/files/clients.md";
             return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message).into());
         }
         _ => {
-            return Err(
-                DriveError::invalid("`corpora` must be `user`, `allDrives`, or `drive` with a `driveId`").into()
-            );
+            let message = "`corpora` must be `user`, `allDrives`, or `drive` with a `driveId`";
+            return Err(DriveError::invalid(message).into());
         }
     };
-    let actor = match parameters.drive_id.as_deref() {
-        Some(drive_id) => enter_by_drive(&api, own, Some(drive_id)).await?,
-        None => enter_by_parent(&api, own, parent).await?,
-    };
-    let limit = parameters.page_size.unwrap_or(PAGE_FILES).clamp(1, PAGE_FILES_MAX);
-    let token = parameters.page_token.as_deref();
-    let listed = match parameters.order_by.as_deref().filter(|order| !order.is_empty()) {
-        Some(order) => {
-            let order = Order::parse(order).map_err(not_understood)?;
-            sorted_page(&api, &actor, &query, &order, token, limit).await?
-        }
-        None => page(&api, &actor, &query, token, limit).await?,
-    };
-    Ok(Json(FileList { incomplete_search: is_incomplete, ..listed }))
-}
-
-/// Returns one page of matching files, in the order that the client has asked for.
-async fn sorted_page(
-    api: &DriveApi,
-    actor: &Actor,
-    query: &FileQuery,
-    order: &Order,
-    token: Option<&str>,
-    limit: usize,
-) -> Result<FileList> {
-    let invalid_token = || DriveError::invalid("the page token is not valid");
-    let after = token.map(|token| {
-        let sort_key = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<FileSortKey>(&bytes).ok());
-        sort_key.ok_or_else(invalid_token)
-    });
-    let files = all_matching(api, actor, query).await?;
-    let (files, end) = order.page(files, after.transpose()?.as_ref(), limit);
-    let next = end.map(|end| api.searches().seal(&serde_json::to_vec(&end).unwrap_or_default()));
-    Ok(FileList::new(files, next))
+    if query.parent.is_some() || !includes_spaces {
+        return Ok(vec![enter_by_parent(api, own, query.parent.as_ref()).await?]);
+    }
+    let mut listed = spaces::list(api, &own).await?;
+    if query.trashed == Some(true) {
+        listed.retain(|space| space.member.role != MemberRole::Viewer);
+    }
+    Ok([own].into_iter().chain(listed.into_iter().map(|space| space.actor)).collect())
 }
 
 /// Returns all files that match, so that they can be sorted.
-async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<GoogleFile>> {
+async fn all_matching(api: &DriveApi, drives: &[Actor], query: &FileQuery) -> Result<Vec<GoogleFile>> {
     let mut files = Vec::new();
     let mut next = None;
     for _ in 0..SORTED_PAGES_MAX {
-        let page = page(api, actor, query, next.as_deref(), PAGE_FILES_MAX).await?;
+        let page = page(api, drives, query, next.as_deref(), PAGE_FILES_MAX).await?;
         files.extend(page.files);
         next = page.next_page_token;
         if next.is_none() {
@@ -250,8 +250,47 @@ async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Resul
     Err(DriveError::invalid(message).into())
 }
 
+/// Returns one page of matching files, from one drive after the other. In a space, a token begins with the space's id
+/// and a dot.
+async fn page(
+    api: &DriveApi,
+    drives: &[Actor],
+    query: &FileQuery,
+    token: Option<&str>,
+    limit: usize,
+) -> Result<FileList> {
+    let (space, mut within) = match token.and_then(|token| token.split_once('.')) {
+        Some((space, within)) => (Some(UserId(space.parse().map_err(|_| invalid_token())?)), Some(within)),
+        None => (None, token),
+    };
+    let first = match token {
+        Some(_) => drives.iter().position(|actor| space_of(actor) == space).ok_or_else(invalid_token)?,
+        None => 0,
+    };
+    let mut files = Vec::new();
+    for actor in &drives[first..] {
+        let prefix = space_of(actor).map_or_else(String::new, |space| format!("{}.", space.0));
+        if files.len() >= limit {
+            return Ok(FileList::new(files, Some(prefix)));
+        }
+        let token = within.take().filter(|within| !within.is_empty());
+        let page = page_of_drive(api, actor, query, token, limit - files.len()).await?;
+        files.extend(page.files);
+        if let Some(next) = page.next_page_token {
+            return Ok(FileList::new(files, Some(prefix + &next)));
+        }
+    }
+    Ok(FileList::new(files, None))
+}
+
 /// Returns one page of matching files, in the drive's own order.
-async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&str>, limit: usize) -> Result<FileList> {
+async fn page_of_drive(
+    api: &DriveApi,
+    actor: &Actor,
+    query: &FileQuery,
+    token: Option<&str>,
+    limit: usize,
+) -> Result<FileList> {
     let not_in_drive = || DriveError::not_found("the parent is not in this drive");
     let parent = match &query.parent {
         Some(id) => Some(At::Entry(file_id(id)?.entry_in(actor).ok_or_else(not_in_drive)?)),
@@ -263,7 +302,7 @@ async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&s
     let page = match token {
         Some(token) => {
             let position = api.cursors_of(actor).open_for(actor.principal.user, token);
-            let position = position.ok_or_else(|| DriveError::invalid("the page token is not valid"))?;
+            let position = position.ok_or_else(invalid_token)?;
             api.drive().next_page(actor, position, limit).await?
         }
         None => {
@@ -292,7 +331,7 @@ async fn list_trash(
     token: Option<&str>,
     limit: usize,
 ) -> Result<FileList> {
-    let before = token.map(str::parse).transpose().map_err(|_| DriveError::invalid("the page token is not valid"))?;
+    let before = token.map(str::parse).transpose().map_err(|_| invalid_token())?;
     let owner = api.drive().as_owner(actor.clone(), MemberRole::Editor).await?;
     let mut items = api.drive().trash(&owner, before, limit + 1).await?;
     let has_more = items.len() > limit;

@@ -7,6 +7,7 @@ use http::header::RETRY_AFTER;
 use serde_json::json;
 
 use crate::error::DriveError;
+use crate::request::OwnDrive;
 use onggi_services::Error;
 
 pub type Result<T> = std::result::Result<T, GoogleError>;
@@ -27,7 +28,7 @@ impl From<Error> for GoogleError {
 }
 
 /// Responds to the methods of Drive v3 that are not supported.
-pub async fn not_implemented() -> GoogleError {
+pub async fn not_implemented(_: OwnDrive) -> GoogleError {
     DriveError::new(
         StatusCode::NOT_IMPLEMENTED,
         "not_implemented",
