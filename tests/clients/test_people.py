@@ -5,6 +5,7 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from urllib.parse import quote
 
 import pytest
 
@@ -299,3 +300,123 @@ def test_an_offer_and_a_full_space_send_mail(office):
     wait_until("the notice about the other space", lambda: any("other" in text for text in notices("kay")))
     office.settles()
     assert [json.dumps(notices(name)).count("tiny") for name in ("oli", "kay")] == [1, 1]
+
+
+def test_a_name_does_not_win_over_the_holder_of_that_address(office):
+    text, own = "pat@example.com", office.owner
+    former = sign_up(BINARY, office.server, text)
+    office.admin("mail", "address", text, "former@example.com")
+    put(own, "/minutes/a.txt").raise_for_status()
+    put(own, "/payroll/a.txt").raise_for_status()
+    call(office, own, "/members/set", path="/minutes", user=text)
+    pat = office.hire("pat")
+
+    for route in ("/members/set", "/transfers/create"):
+        assert refusal(ask(office, own, route, path="/payroll", user=text)) == (400, "name_is_another_address")
+    assert [call(office, own, "/members/set", path="/payroll", user=one)["user"] for one in ("pat", "former@example.com")] == ["pat", text]
+    call(office, own, "/members/remove", path="/minutes", user=text)
+
+    assert sign_in(office, text)[0] == 401, "the password is that of both users"
+    change = {"old": PASSWORD, "new": "the password of the former holder"}
+    office.post(former, "/account/password", **change).raise_for_status()
+    assert [sign_in(office, text, password)[1]["user"] for password in change.values()] == [pat.name, text]
+
+    office.admin("user", "disable", text)
+    assert call(office, own, "/members/set", path="/minutes", user=text)["user"] == "pat"
+
+
+def test_each_account_of_an_address_can_reset_its_password(office):
+    for name in ("day-shift", "night-shift"):
+        sign_up(BINARY, office.server, name)
+        office.admin("mail", "address", name, "desk@example.com")
+    office.forget("desk@example.com")
+    links = [office.post(None, "/account/mail/link", token=office.relay.token("desk", number)).json() for number in (1, 2)]
+    assert sorted(link["user"] for link in links) == ["day-shift", "night-shift"]
+
+
+def test_an_international_address_is_not_shown_in_punycode(office, tmp_path):
+    assert office.admin("mail", "invite", "neu@xn--bcher-kva.example")["name"] == "neu@bücher.example"
+    ida = sign_up(BINARY, office.server, "ida")
+    shown = {"address": "ida+work@xn--bcher-kva.example", "display_address": "ida+work@bücher.example"}
+    assert office.admin("mail", "address", "ida", "ida+work@BÜCHER.example") == shown
+    assert shown.items() <= office.api.ask("get", "/account/mail", token=ida.token).json().items()
+    assert "ida+work@bücher.example" in command_line(office, "ida+work@bücher.example", tmp_path)("mail")
+    assert sign_in(office, "ida@bücher.example")[0] == 401
+
+
+def test_a_mention_is_found_without_spaces_and_ends_with_an_edit(office):
+    rin, zoe, accented = (sign_up(BINARY, office.server, name) for name in ("rin", "zoe", "zoë"))
+    root = create_space(office, "words", rin, zoe="viewer", zoë="viewer")
+    put(rin, "/a", root).raise_for_status()
+
+    def mentions(user):
+        return [one["text"] for one in call(office, user, "/files/comments/mentions")["mentions"]]
+
+    japanese, decomposed = "この件は＠zoeさんに", "@zoe\u0308"
+    for text in (japanese, decomposed, "https://blog.example/@zoe"):
+        assert call(office, rin, "/files/comments/add", root, path="/a", text=text)["not_notified"] == []
+    assert [mentions(zoe), mentions(accented)] == [[japanese], [decomposed]]
+    for text, expected in [("never mind", []), ("@zoe after all", ["@zoe after all"])]:
+        call(office, rin, "/files/comments/edit", root, path="/a", comment="1", text=text)
+        assert mentions(zoe) == expected
+
+
+def test_changes_are_not_put_down_to_the_owner(office, tmp_path):
+    joy, lev = sign_up(BINARY, office.server, "joy"), Dav(office.server, "lev")
+    root = create_space(office, "inbox", joy, lev="editor")
+    call(office, joy, "/files/create_folder", root, path="/drop")
+    link = call(office, joy, "/links/create", root, path="/drop", role="drop")["url"]
+    browser(joy).post(f"{link}/upload", params={"path": "/scan"}, data=b"text", timeout=60).raise_for_status()
+    for path in ("/a", "/b", "/c"):
+        put(joy, path, root).raise_for_status()
+    s3, folder = s3_of(BINARY, office.server, "lev"), "/Shared with me/inbox"
+    s3.put_object(Bucket="inbox--drive", Key="s3", Body=b"text")
+    s3.delete_object(Bucket="inbox--drive", Key="a")
+    assert lev.status("MOVE", f"{folder}/b", Destination=f"{lev.url}{quote(folder)}/renamed") == 201
+    call(office, lev.user, "/files/undelete", root, trashed=call(office, joy, "/files/delete", root, path="/c")["trashed"])
+
+    events = call(office, joy, "/files/activity", root)["events"]
+    assert [(event["action"], event["author"]) for event in events[:4]] == [(action, "lev") for action in ("restored", "renamed", "deleted", "added")]
+    assert [event["entry"]["path"] for event in events if event.get("by_visitor")] == ["/drop/scan"]
+    drive = command_line(office, "joy", tmp_path)
+    assert "(link visitor)" in drive("--in", "inbox", "ls", "/drop") and "(link visitor)" in drive("--in", "inbox", "versions", "/drop/scan")
+    assert "visitor" not in drive("--in", "inbox", "ls")
+
+
+def test_a_renamed_space_is_not_shown_by_its_first_name(office, tmp_path):
+    gus = sign_up(BINARY, office.server, "gus")
+    call(office, gus, "/shared/rename", create_space(office, "draft", gus), title="Legal")
+    put(gus, "/contracts/a.txt").raise_for_status()
+    drive = command_line(office, "gus", tmp_path)
+    for shown in (drive("give", "/contracts", "--to", "Legal"), drive("transfers"), drive("--in", "Legal", "account")):
+        assert "Legal" in shown and "draft" not in shown
+    assert "already" in office.refusal("user", "create", "legal")
+
+
+def test_a_space_gets_a_new_manager_after_its_last_one_was_deleted(office):
+    gone, heir = (sign_up(BINARY, office.server, name) for name in ("gone", "heir"))
+    root = create_space(office, "orphan", gone, heir="editor")
+    office.admin("user", "delete", "gone", "--with-files")
+    assert [member["name"] for member in office.admin("space", "list", "orphan")["members"]] == ["heir"]
+    office.admin("space", "add", "orphan", "heir", "--role", "manager")
+    assert refusal(office.post(heir, "/shared/leave", root=root)) == (409, "last_manager")
+
+
+def test_the_figures_of_a_quota_add_up(office, tmp_path):
+    fay = Dav(office.server, "fay")
+    root = create_space(office, "ledger", fay.user)
+    office.admin("user", "quota", "fay", "900")
+    office.admin("space", "quota", "ledger", "800")
+    asked = '<propfind xmlns="DAV:"><prop><quota-used-bytes/><quota-available-bytes/></prop></propfind>'
+    for at, folder, left in [(None, "/", 570), (root, "/Shared with me/ledger", 470)]:
+        for path, size in [("/a", 100), ("/a", 200), ("/b", 30)]:
+            put(fay.user, path, at, bytes(size)).raise_for_status()
+        call(office, fay.user, "/files/delete", at, path="/b")
+        assert office.api.ask("get", "/account", token=fay.user.token, params={"root": at} if at else {}).json()["quota"]["used"] == 330
+        properties = fay.ask("PROPFIND", folder, asked, Depth="0").text
+        assert "quota-used-bytes>330<" in properties and f"quota-available-bytes>{left}<" in properties
+    s3 = s3_of(BINARY, office.server, "fay")
+    s3.create_bucket(Bucket="fays-bucket")
+    s3.put_object(Bucket="fays-bucket", Key="a", Body=bytes(4))
+    shown = command_line(office, "fay", tmp_path)("account")
+    assert "334 B used: files 200 B, earlier versions 100 B, trash 30 B, buckets and unfinished uploads 4 B" in shown
