@@ -29,9 +29,10 @@ class Door:
     folder: Path
 
     @classmethod
-    def start(cls, folder: Path, settings: Sequence[str] = ()) -> "Door":
+    def start(cls, folder: Path, settings: Sequence[str] = (), master_key: str = "") -> "Door":
         (port,) = free_ports(1)
-        door = cls(Server.start(BINARY, folder, tls=True, settings=[f"sftp.listen={HOST}:{port}", *settings]), port, folder)
+        server = Server.start(BINARY, folder, tls=True, settings=[f"sftp.listen={HOST}:{port}", *settings], master_key=master_key)
+        door = cls(server, port, folder)
         door.known_hosts.write_text(scan_keys(port))
         return door
 

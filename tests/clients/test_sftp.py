@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from paramiko.sftp import CMD_EXTENDED
+from paramiko import SFTPAttributes, SFTPFile
+from paramiko.sftp import CMD_EXTENDED, CMD_OPEN, SFTP_FLAG_CREATE, SFTP_FLAG_TRUNC, SFTP_FLAG_WRITE
 
 from drive_user import endpoint_of, sign_up, with_space
 from payload import KIB, MIB, payload
@@ -105,8 +106,13 @@ def close(sftp, file):
     sftp._request(4, file.handle)
 
 
+def fsync(sftp, file):
+    file.flush()
+    sftp._request(CMD_EXTENDED, "fsync@openssh.com", file.handle)
+
+
 def test_openssh_sftp(place, local, tmp_path):
-    place.batch(f"put -Rp {local} up", "rename up moved", f"get -Rp moved {tmp_path}/back", "df", "chmod 600 moved/plain.txt")
+    place.batch(f"put -Rp {local} up", "rename up moved", f"get -Rp moved {tmp_path}/back", "df", "chmod 600 moved/plain.txt", "chown 1 moved")
     assert files(tmp_path / "back") == files(local)
     assert (tmp_path / "back" / "nothing").is_dir()
     assert any(line.startswith("-rw") and "40960 Sep 13  2020" in line for line in place.batch("ls -l moved").splitlines())
@@ -193,11 +199,13 @@ def test_sshfs(place, local, tmp_path):
             assert files(mount / "up") == files(local)
             script = "echo one > a; echo two >> a; mv a b; sed -i s/one/1/ b; printf X | dd of=b bs=1 seek=2 conv=notrunc; truncate -s 4 b"
             login.run("sh", "-ec", f"cd {mount}; {script}; touch empty; rm -r up")
-            assert (sorted(os.listdir(mount)), shutil.disk_usage(mount).free > 0) == (["b", "empty"], True)
+            login.run("sh", "-ec", f"(echo 1; echo 2 >&2; echo 3) >> {mount}/log 2>> {mount}/log")
+            assert (sorted(os.listdir(mount)), shutil.disk_usage(mount).free > 0) == (["b", "empty", "log"], True)
         finally:
             subprocess.run(["fusermount3", "-uz", mount], check=False)
             sshfs.terminate()
     assert place.read("b") == b"1\nXw"
+    wait_until("the last close has been run", lambda: place.read("log") == b"1\n2\n3\n")
 
 
 def test_writes_land_in_any_order_within_the_window(place):
@@ -254,6 +262,93 @@ def test_an_append_does_not_undo_the_write_of_another(place):
         assert [read(one, "log"), read(one, "new")] == [b"replaced", b"theirs"]
 
 
+def test_a_writer_changes_only_the_version_that_it_has_opened_or_stored(place):
+    with place.sftp() as one, place.sftp() as other:
+        opened = {}
+        for name in ("untouched", "synced", "dated"):
+            write(one, name, b"first")
+            opened[name] = one.open(name, "r+", bufsize=0)
+        opened["synced"].write(b"F")
+        fsync(one, opened["synced"])
+        for name in opened:
+            write(other, name, b"other")
+        one.utime("dated", (TIME, TIME))
+        for name, file in opened.items():
+            with pytest.raises(OSError, match="changed"):
+                file.write(b"!")
+            with pytest.raises(OSError, match="changed"):
+                close(one, file)
+            assert read(one, name) == b"other"
+
+
+@pytest.mark.parametrize("size", [10, MIB])
+def test_open_files_follow_what_their_own_session_does(place, size):
+    """sshfs has one session for all programs, and one handle for each of their open files."""
+    data = payload(size)
+    with place.sftp() as sftp:
+        output = sftp.open("log", "a", bufsize=0)
+        output.write(data)
+        output.utime((TIME, TIME))
+        errors = sftp.open("log", "a", bufsize=0)
+        changes = [
+            lambda: None, lambda: fsync(sftp, output), lambda: sftp.utime("log", (TIME + 1, TIME + 1)), lambda: sftp.rename("log", "log.1"),
+        ]  # fmt: skip
+        for change in changes:
+            output.write(b"o")
+            errors.write(b"e")
+            fsync(sftp, errors)
+            change()
+        sftp.truncate("log.1", size + 7)
+        output.write(b"!")
+        close(sftp, errors)
+        close(sftp, output)
+        with sftp.open("log.1") as reader:
+            sftp.utime("log.1", (TIME, TIME))
+            assert reader.read() == data + b"oeoeoeo!"
+
+
+def test_a_file_that_is_closed_before_its_announced_size_is_not_stored(place):
+    """WinSCP names the size when it opens a file, and closes the file when its user cancels."""
+    data = payload(MIB)
+    with place.sftp() as sftp:
+
+        def upload(announced, *pieces):
+            attributes = SFTPAttributes()
+            attributes.st_size = announced
+            _, reply = sftp._request(CMD_OPEN, f"{place.folder}/file", SFTP_FLAG_WRITE | SFTP_FLAG_CREATE | SFTP_FLAG_TRUNC, attributes)
+            file = SFTPFile(sftp, reply.get_binary(), "w")
+            for offset, piece in pieces:
+                file.seek(offset)
+                file.write(piece)
+            close(sftp, file)
+
+        upload(MIB, (0, data))
+        for pieces in ([], [(0, data[:100])], [(0, data[: MIB // 2])], [(0, data[:100]), (MIB - 100, data[:100])]):
+            with pytest.raises(OSError, match="announced size"):
+                upload(MIB, *pieces)
+        assert read(sftp, "file") == data
+        windows_text = "\ufeff".encode() + b"line\r\n" * 100
+        upload(len(windows_text), (0, b"line\n" * 100))
+        assert read(sftp, "file") == b"line\n" * 100
+
+
+def test_a_large_file_can_be_given_its_size_before_it_is_filled(tops):
+    size = 65 * MIB
+    with tops["bucket"][0].sftp() as sftp:
+        write(sftp, "/jars/sized", b"old")
+        file = sftp.open("/jars/sized", "w")
+        file.truncate(size)
+        file.write(b"start")
+        with pytest.raises(OSError, match="gaps"):
+            close(sftp, file)
+        assert read(sftp, "/jars/sized") == b"old"
+        file = sftp.open("/jars/sized", "w")
+        file.truncate(size)
+        file.write(payload(2 * MIB))
+        close(sftp, file)
+        assert sftp.stat("/jars/sized").st_size == size
+
+
 @pytest.mark.parametrize("ending", ["connection", "channel"])
 def test_a_file_that_is_not_closed_is_not_stored(place, ending):
     with place.sftp() as sftp:
@@ -301,7 +396,7 @@ def test_renames_and_folders(place):
         assert (sorted(sftp.listdir()), read(sftp, "b"), read(sftp, "Folder/scan")) == (["Folder", "b"], b"a", b"scanned")
         with sftp.open("synced", "w") as file:
             file.write(b"kept")
-            sftp._request(CMD_EXTENDED, "fsync@openssh.com", file.handle)
+            fsync(sftp, file)
             assert place.read("synced") == b"kept"
 
 

@@ -10,6 +10,7 @@ import paramiko
 import pytest
 
 from drive_user import PASSWORD, administer, endpoint_of, sign_in, with_space
+from password_doors import Doors
 from payload import MIB, payload
 from sftp_door import BINARY, HOST, Door, Login, fingerprints, new_key, scan_keys
 from test_drive_webdav import Dav, browser
@@ -119,6 +120,14 @@ def test_wrong_passwords_at_sftp_do_not_lock_a_person_out_of_the_web_page(door):
     _, login = person(door, "guessed")
     assert not any(signs_in(replace(login, password=PASSWORD)) for _ in range(11))
     assert sign_in(door.server, "guessed").name == "guessed"
+
+
+def test_the_password_of_an_account_with_a_second_factor_does_not_sign_in(door, tmp_path):
+    dav, login = person(door, "careful")
+    account(dav, "POST", "ssh_keys", key=new_key(tmp_path / "key")).raise_for_status()
+    _, codes = Doors(door.server.web, dav.user.ca_file, "careful").enrol()
+    assert not any(signs_in(replace(login, password=password)) for password in (PASSWORD, PASSWORD + codes[0], codes[0], dav.user.token))
+    assert signs_in(login) and signs_in(Login(door, "careful", key_file=tmp_path / "key"))
 
 
 def test_a_public_key_signs_in_by_mail_address(door, tmp_path):
@@ -243,6 +252,19 @@ def test_shares_roles_locks_and_quota(door):
             file.write(payload(2 * MIB))
             close(sftp, file)
     assert mia.status("GET", "/big") == 404
+
+
+def test_a_quota_that_fills_during_an_upload_keeps_the_old_file(door):
+    dav, login = person(door, "tight")
+    admin(door, "user", "quota", "tight", "3MiB")
+    with login.sftp() as sftp:
+        write(sftp, "file", b"old")
+        file = sftp.open("file", "w")
+        file.write(payload(2 * MIB))
+        assert dav.status("PUT", "/other", payload(2 * MIB)) == 201
+        with pytest.raises(OSError, match="quota"):
+            close(sftp, file)
+        assert read(sftp, "file") == b"old"
 
 
 def test_the_policy_of_a_key_decides(door, tmp_path):

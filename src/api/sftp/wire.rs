@@ -309,8 +309,10 @@ fn put_string(out: &mut Vec<u8>, string: impl AsRef<[u8]>) {
 
 fn put_attributes(out: &mut Vec<u8>, info: &FileInfo) {
     let seconds = u32::try_from(info.modified_seconds).unwrap_or(u32::MAX);
-    out.put_u32(HAS_SIZE | HAS_PERMISSIONS | HAS_TIMES);
+    out.put_u32(HAS_SIZE | HAS_OWNER | HAS_PERMISSIONS | HAS_TIMES);
     out.put_u64(info.bytes);
+    // Without a user and a group, `chown` fails in OpenSSH's `sftp`.
+    out.put_u64(0);
     out.put_u32(if info.is_folder { 0o040_755 } else { 0o100_644 });
     out.put_u32(seconds);
     out.put_u32(seconds);
