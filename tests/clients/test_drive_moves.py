@@ -5,15 +5,17 @@ import os
 import re
 import subprocess
 import threading
+from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import count
 
 import pytest
 import requests
+from botocore.exceptions import ClientError
 
 from drive_pair import Drive
-from drive_user import PASSWORD, administer, with_space
+from drive_user import PASSWORD, administer, s3_of, with_space
 from payload import MIB, payload
 from server import Server
 from test_drive_webdav import Dav, browser
@@ -231,6 +233,39 @@ def test_webdav_and_the_command_line_use_the_same_service(server, tmp_path):
     assert ana.own.history("/copy/a.txt") == before[0]
 
 
+def test_a_webdav_move_over_a_file_brings_its_history_unless_it_is_a_save(server):
+    ana = Person(server)
+
+    def move(path, **headers):
+        return ana.dav.status("MOVE", path, Destination=f"{ana.dav.url}{ana.mount}/a.txt", **headers)
+
+    file = ana.space.put("/a.txt", b"of the team")["id"]
+    ana.own.put("/plain.txt", b"no history"), ana.own.fill("/a.txt.tmp")
+    assert [move("/plain.txt"), move("/a.txt.tmp")] == [204, 204]
+    assert (ana.space.call("metadata", path="/a.txt")["id"], len(ana.space.history("/a.txt"))) == (file, 3)
+
+    before = ana.own.fill("/a.txt")
+    etag = ana.dav.ask("HEAD", "/a.txt").headers["ETag"]
+    assert [move("/a.txt", Overwrite="F"), move("/a.txt")] == [412, 204]
+    assert (ana.space.history("/a.txt"), ana.space.comments("/a.txt")) == before
+    assert (list(ana.space.trash()), ana.own.tree()) == (["/a.txt"], {})
+    assert ana.dav.ask("HEAD", f"{ana.mount}/a.txt").headers["ETag"] == etag
+    date = '<propertyupdate xmlns="DAV:"><set><prop><lastmodified>1600000000</lastmodified></prop></set></propertyupdate>'
+    assert ana.dav.status("PROPPATCH", f"{ana.mount}/a.txt", date) == 207
+    assert ana.dav.ask("HEAD", f"{ana.mount}/a.txt").headers["ETag"] != etag
+
+
+def test_a_lock_on_either_side_holds_a_webdav_move(server):
+    ana, ben = Person(server), Person(server)
+    administer(BINARY, server, "space", "add", ana.space_name, ben.name, "--role", "editor")
+    ana.space.put("/plans/a.txt", b"locked"), ana.own.fill("/mine.txt")
+    wish = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
+    assert ben.dav.status("LOCK", f"{ana.mount}/plans/a.txt", wish) == 200
+    for source, target in [(f"{ana.mount}/plans", "/plans"), ("/mine.txt", f"{ana.mount}/plans/a.txt")]:
+        assert ana.dav.status("MOVE", source, Destination=ana.dav.url + target) == 423
+    assert (list(ana.own.tree()), ana.space.trash()) == (["/mine.txt"], {})
+
+
 @pytest.mark.parametrize("where", ["drive", "space", "shared folder"])
 def test_a_file_is_restored_after_its_folder_was_deleted(server, where):
     ana = Person(server, "manager")
@@ -279,10 +314,34 @@ def test_no_client_makes_a_real_folder_of_shares(server, tmp_path):
     assert "reserved" in ana.run("sync", tmp_path / "synced", "--once", status=1)
     assert list(ana.own.tree()) == ["/Shared with me once", "/mine"]
 
-    # A drive that has such a folder keeps it.
-    ana.own.put("/Shared with me/old", b"old")
-    assert [ana.dav.status("PUT", "/Shared%20with%20me/new", b"new"), ana.dav.status("MKCOL", "/Shared%20with%20me%20(2)")] == [201, 403]
-    assert ana.sync(tmp_path / "synced") == {"uploaded": 1, "downloaded": 2}
+
+@pytest.mark.parametrize("name", ["Shared with me", "\N{LATIN SMALL LETTER LONG S}hared WITH me (2)"], ids=["plain", "folded"])
+def test_no_other_protocol_makes_a_real_folder_of_shares(server, name):
+    ana = Person(server)
+    ana.own.put("/mine/a", b"a"), ana.space.put("/ours/a", b"a"), ana.own.put("/gone", b"gone")
+    trashed = ana.own.call("delete", path="/gone")["trashed"]
+    path, session, web = f"/{name}/a", ana.own.session, server.web
+    for answer in [
+        ana.own.post("/files/create_folder", path=f"/{name}"),
+        ana.own.post("/files/undelete", trashed=trashed, to=path),
+        session.post(f"{web}/files/upload", params={"path": path}, data=b"a"),
+        *(place.send(verb, top, ana.own, f"/{name}") for place, top in [(ana.own, "/mine"), (ana.space, "/ours")] for verb in ("move", "copy")),
+    ]:
+        assert (answer.status_code, answer.json()["error"]["reason"]) == (422, "name_reserved")
+
+    tus = {"Tus-Resumable": "1.0.0", "Upload-Length": "1", "Content-Type": "application/offset+octet-stream"}
+    tus["Upload-Metadata"] = f"path {b64encode(path.encode()).decode()}"
+    assert session.post(f"{web}/files/tus/", headers=tus, data=b"a").status_code == 422
+    dropbox = session.post(f"{web}/2/files/create_folder_v2", json={"path": f"/{name}"})
+    assert (dropbox.status_code, dropbox.json()["error_summary"].split("/")[:2]) == (409, ["path", "disallowed_name"])
+    google = session.post(f"{web}/drive/v3/files", json={"name": name, "mimeType": "application/vnd.google-apps.folder"})
+    assert google.json()["name"] == f"{name} (1)"
+    s3 = s3_of(BINARY, server, ana.name)
+    for key in (f"{name}/", f"{name}/a"):
+        with pytest.raises(ClientError, match="reserved"):
+            s3.put_object(Bucket=f"{ana.name}--drive", Key=key, Body=b"")
+    assert sorted(ana.own.tree()) == sorted([f"/{name} (1)", "/mine", "/mine/a"])
+    assert (sorted(ana.space.tree()), list(ana.own.trash())) == (["/ours", "/ours/a"], ["/gone"])
 
 
 @pytest.mark.parametrize("deletes_first", [False, True])

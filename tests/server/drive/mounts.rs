@@ -309,11 +309,9 @@ async fn the_root_reflects_each_change_in_a_share_and_no_other() {
     assert_eq!(received["path"], format!("/Shared with me/{owner}/a"));
     assert_eq!(received["uid_owner"], *owner);
 
-    // A user's own entry is never hidden by the folder of shares.
-    ben.has(&["/shared%20with%20me/mine"]).await;
-    assert_eq!(ben.values("/", "displayname").await, ["", "Shared with me (2)", "shared with me"]);
-    assert_eq!(ben.status(&format!("GET {SHARED}/mine")).await, 200);
-    assert_eq!(ben.status(&format!("GET {SHARED}%20(2)/{owner}/a")).await, 200);
+    // No entry of the user's own can take the place of the folder of shares.
+    assert_eq!(ben.client.put("/shared%20with%20me/mine", "", b"mine").await.status, 422);
+    assert_eq!(ben.values("/", "displayname").await, ["", "Shared with me"]);
     has_changed().await;
     ana.client.call("/files/delete", json!({ "path": "/y" })).await.ok();
     assert!(has_changed().await);
