@@ -1,4 +1,4 @@
-"""Sync clients and WebDAV programs whose share is given to another owner."""
+"""Sync clients and WebDAV programs whose files change their owner."""
 
 import json
 import tarfile
@@ -46,6 +46,8 @@ def test_a_sync_client_downloads_nothing_again_and_sends_its_edits(server, progr
     administer(BINARY, server, "team", "add", team, eve.name)
     ana.own.post("/members/set_team", path="/plans", team=team, role="editor").raise_for_status()
     local, client = tmp_path / "local", SyncClient(program, eve.dav, tmp_path)
+    # Without a file that stays, nextcloudcmd would ask before it deletes, and nobody answers.
+    eve.own.put("/own", b"own")
     local.mkdir()
     client.sync(local)
     shared = local / "Shared with me" / ana.name
@@ -65,6 +67,19 @@ def test_a_sync_client_downloads_nothing_again_and_sends_its_edits(server, progr
     give(ben.own, "/plans", cem.own)
     assert "GET" not in client.sync(local)
     assert (files(shared / "plans (1)"), (shared / "plans").exists()) == (before, False)
+
+
+def test_a_file_that_a_sync_client_has_moved_to_a_space_is_edited_without_a_conflict(server, tmp_path):
+    ana = Person(server)
+    ana.own.put("/plans/edited", b"old"), ana.own.put("/plans/kept", b"kept"), ana.space.put("/there", b"there")
+    local, client = tmp_path / "local", SyncClient("nextcloudcmd", ana.dav, tmp_path)
+    local.mkdir()
+    client.sync(local)
+    moved = (local / "plans").rename(local / "Shared with me" / ana.space_name / "plans")
+    assert "MOVE" in client.sync(local)
+    write(moved / "edited", b"new", 1_600_000_000)
+    assert "GET" not in client.sync(local)
+    assert (ana.space.get("/plans/edited"), sorted(files(moved))) == (b"new", ["edited", "kept"])
 
 
 def test_rclone_keeps_its_path(server, tmp_path):

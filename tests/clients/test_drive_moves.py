@@ -7,6 +7,7 @@ import subprocess
 import threading
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import replace
 from itertools import count
 
@@ -15,11 +16,12 @@ import requests
 from botocore.exceptions import ClientError
 
 from drive_pair import Drive
-from drive_user import PASSWORD, administer, s3_of, with_space
+from drive_user import PASSWORD, administer, s3_of, sign_in, with_space
 from payload import MIB, payload
 from server import Server
+from test_backup import backup, successor
 from test_drive_webdav import Dav, browser
-from test_named_keys import BINARY
+from test_named_keys import BINARY, start
 from test_replication import wait_until
 
 NUMBERS = count()
@@ -165,6 +167,28 @@ def test_nobody_takes_out_or_brings_in_more_than_their_role_allows(server):
     assert (ana.own.tree(), ben.own.tree(), ben.own.used()) == before
 
 
+def test_another_region_follows_a_move_into_a_space_and_back(tmp_path):
+    with ExitStack() as stack:
+        berlin, paris = (start(stack, tmp_path / name, "regions.allowed_networks=127.0.0.0/8") for name in ("berlin", "paris"))
+        token = json.loads(administer(BINARY, berlin, "--json", "region", "token", "create"))["token"]
+        administer(BINARY, paris, "region", "add", "berlin", berlin.web, "--token", token, "--as", "paris")
+        ana = Person(berlin)
+        ana.own.fill("/plans/sub/a"), ana.own.fill("/b")
+        before = ana.own.tree()
+        administer(BINARY, berlin, "region", "accounts", "paris", "send")
+        administer(BINARY, paris, "region", "accounts", "berlin", "take")
+        wait_until("ana is in Paris", lambda: ana.name in administer(BINARY, paris, "user", "list"))
+        there = Place(sign_in(paris, ana.name))
+        wait_until("her files are in Paris", lambda: there.tree() == before)
+        for source, target, expected in [(ana.own, ana.space, {}), (ana.space, ana.own, before)]:
+            for path in ("/plans", "/b"):
+                source.send("move", path, target, path).raise_for_status()
+            wait_until("Paris has followed", lambda expected=expected: there.tree() == expected)
+        there.put("/b", b"from Paris")
+        wait_until("Berlin has followed", lambda: ana.own.get("/b") == b"from Paris")
+        assert (len(ana.own.history("/b")), sorted(ana.own.tree())) == (3, sorted(before))
+
+
 def test_the_quota_counts_the_history_and_a_refused_move_leaves_nothing(server):
     ana = Person(server)
     administer(BINARY, server, "space", "quota", ana.space_name, "1MiB")
@@ -199,16 +223,24 @@ def test_what_is_written_during_a_move_arrives_or_the_move_is_refused(server):
     assert (there.comments("/busy/0"), len(there.tree()), not_there.tree()) == (written, 41, {})
 
 
+def fill_with_many_files(place):
+    place.put("/many/file", payload(20_000))
+    for number in range(8):
+        place.copy("/many", "/half"), place.move("/half", f"/many/{number}")
+
+
+def wait_for_first_bytes(target, moving):
+    while not target.used():
+        assert not moving.done(), moving.result().text
+
+
 def test_a_crash_during_a_move_loses_nothing_and_shows_no_half_folder(server):
     ana = Person(server)
-    ana.own.put("/many/file", payload(20_000))
-    for number in range(8):
-        ana.own.copy("/many", "/half"), ana.own.move("/half", f"/many/{number}")
+    fill_with_many_files(ana.own)
     before = ana.own.tree()
     with ThreadPoolExecutor(1) as pool:
         moving = pool.submit(Place(ana.user).send, "move", "/many", ana.space, "/many")
-        while not ana.space.used():
-            assert not moving.done(), moving.result().text
+        wait_for_first_bytes(ana.space, moving)
         server.restart()
         assert moving.exception() is None or isinstance(moving.exception(), requests.ConnectionError)
     trees = ana.own.tree(), ana.space.tree()
@@ -216,6 +248,27 @@ def test_a_crash_during_a_move_loses_nothing_and_shows_no_half_folder(server):
     if not trees[1]:
         ana.own.send("move", "/many", ana.space, "/many").raise_for_status()
         assert (ana.own.tree(), ana.space.tree()) == ({}, before)
+
+
+def test_a_backup_during_a_move_has_the_whole_folder(server, tmp_path):
+    ana = Person(server)
+    fill_with_many_files(ana.own)
+    before = ana.own.tree()
+    with ThreadPoolExecutor(1) as pool:
+        moving = pool.submit(Place(ana.user).send, "move", "/many", ana.space, "/many")
+        wait_for_first_bytes(ana.space, moving)
+        backup(server, "create", tmp_path / "backups")
+        moving.result().raise_for_status()
+    with ExitStack() as stack:
+        restored = successor(stack, tmp_path / "restored", server)
+        backup(restored, "restore", tmp_path / "backups")
+        user = sign_in(restored, ana.name)
+        own, space = Place(user), Place(replace(user, root=ana.space.user.root))
+        if not own.tree() and not space.tree():
+            own.call("undelete", trashed=own.trash()["/many"])
+        if not space.tree():
+            own.send("move", "/many", space, "/many").raise_for_status()
+        assert space.tree() == before and own.tree() in ({}, before)
 
 
 def test_webdav_and_the_command_line_use_the_same_service(server, tmp_path):
