@@ -216,7 +216,7 @@ pub enum PlaceRecord {
 }
 
 /// A place where an entry was, and until when.
-#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Eq, Record)]
 #[record("stood record")]
 pub struct FormerPlaceRecord {
     pub until_ms: u64,
