@@ -15,6 +15,7 @@ pub struct OutgoingMove {
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
+#[expect(clippy::large_enum_variant, reason = "a move has only a few steps")]
 pub enum MoveAcrossStep {
     /// Lists the entry as outgoing in the source.
     #[tag(1)]
