@@ -21,7 +21,7 @@ pub use publisher::{Publisher, Receipt};
 type Outcome = Result<(), Refusal>;
 
 /// Why a broker has refused a message.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 enum Refusal {
     /// It may accept other messages.
     OneMessage(String),
