@@ -2,6 +2,8 @@
 import * as files from '../api/files'
 import type { Entry } from '../api/types'
 import { listen } from '../app/live'
+import { shared } from './shared.svelte'
+import { watchShared } from './watch'
 
 export interface Findings {
   entries: Entry[]
@@ -70,12 +72,13 @@ export class Found {
   /** A question may `show` a part of its answer early. */
   constructor(readonly question: (signal: AbortSignal, show: (early: Findings) => void) => Promise<Findings>) {}
 
-  /** Asks now, and after changes of the user's own drive. Returns how to stop for good. */
+  /** Asks now, and after changes in any drive that the user can see. Returns how to stop for good. */
   follow(): () => void {
     void this.refresh()
-    const stop = listen(() => files.latestCursor(''), () => void this.refresh())
+    const changed = () => void this.refresh()
+    const stops = [listen(() => files.latestCursor(''), changed), watchShared(changed)]
     return () => {
-      stop()
+      for (const stop of stops) stop()
       this.#left.abort()
     }
   }
@@ -105,6 +108,7 @@ export class Found {
   }
 
   #show(answer: Findings): void {
+    shared.learn(answer.entries.map(({ path }) => path))
     this.entries = answer.entries
     this.more = answer.more ?? false
     this.error = answer.error ?? null
