@@ -177,13 +177,13 @@ test('an admin sees who grows, and limits a bucket', async () => {
   await root.context.close()
 })
 
-test('a quota is shown in the unit in which it was set, and saving does not change it', async () => {
+test('the field of a quota has the unit of the figures beside it, and saving does not change it', async () => {
   const root = await browser.person()
   await root.signIn(node, { name: 'root', password: rootPassword })
   const { page } = root
   const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
   const save = async () => (await Promise.all([page.waitForResponse((answer) => answer.request().method() === 'PATCH'), root.clicks('Save')]))[0].json()
-  for (const [quota_bytes, ...shown] of [[1_234_567_891, '1234567891', 'B'], [2.5e12, '2.5', 'TB'], [15 * 2 ** 30, '15', 'GiB']]) {
+  for (const [quota_bytes, ...shown] of [[1_234_567_891, '1.23', 'GB'], [2.5e12, '2.5', 'TB'], [15 * 2 ** 30, '16.11', 'GB']]) {
     await page.request.patch(`${node.web}/admin/v1/buckets/jars`, { data: { quota_bytes }, headers: { 'X-Onggi-CSRF': csrf } })
     await page.goto(`${node.web}/server`)
     await root.clicks('Edit the bucket jars')
@@ -192,7 +192,7 @@ test('a quota is shown in the unit in which it was set, and saving does not chan
   }
   await page.waitForSelector('dialog >> text=0 B of 16 GB used')
   await page.selectOption('dialog select', 'TB')
-  assert.equal((await save()).quota_bytes, 15e12)
+  assert.equal((await save()).quota_bytes, 16.11e12)
   root.isContent()
   await root.context.close()
 })

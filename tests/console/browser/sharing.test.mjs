@@ -174,6 +174,8 @@ test('the open folder gets a link for uploads, which says whose it is and marks 
   await visitor.drop([join(folder, 'sent.txt')], visitor.page.getByText('Drop files or folders here'))
   await visitor.page.waitForSelector('text=ana has received 1 file.')
   visitor.isContent()
+  assert.equal(await page.textContent('dialog li .limits'), 'upload only')
+  await ana.row('sent.txt').getByText('· Link visitor').waitFor()
 
   await page.goto(`${node.web}/drive`)
   const mark = ana.row('for visitors').getByLabel('Public link')

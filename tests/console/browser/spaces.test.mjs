@@ -35,7 +35,7 @@ async function adds(person, name, role) {
 async function enters(person, space) {
   await person.page.goto(`${node.web}/drive`)
   await person.page.getByRole('link', { name: space, exact: true }).click()
-  await person.page.getByText(`bucket ${space}--drive`).waitFor()
+  await person.page.getByRole('region', { name: `Space ${space}` }).getByText('used').waitFor()
 }
 
 function webdav(method, name, data) {

@@ -1,6 +1,9 @@
 // Tests that a space is a drive like one's own: files move in and out, come back from its trash, and show who did what.
 import assert from 'node:assert/strict'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { test } from 'node:test'
+import { folder } from './disk.mjs'
 import { rootPassword } from './node.mjs'
 import { stage } from './stage.mjs'
 
@@ -110,6 +113,27 @@ test('a viewer copies out of a folder, and is not offered it as a destination', 
   assert.ok((await namesIn('')).includes('route.txt'))
 })
 
+test('a viewer is told why keys and drops change nothing, and the server is not asked', async () => {
+  const { page } = ana
+  await opens(ana, trips)
+  await page.getByText('View only').waitFor()
+  await inSideBar('Shared with me').and(page.locator('[aria-current]')).waitFor()
+  const writes = []
+  const note = (request) => /^[/]files[/](upload|delete|move|copy)$/.test(new URL(request.url()).pathname) && writes.push(request.url())
+  page.on('request', note)
+  writeFileSync(join(folder, 'stray.txt'), 'stray')
+  await ana.select('route.txt')
+  const attempts = [() => ana.presses('Delete'), () => ana.presses('F2'), () => ana.presses('Control+c', 'Control+v'), () => ana.drop([join(folder, 'stray.txt')], ana.row('route.txt'))]
+  for (const attempt of attempts) {
+    const refusal = page.getByText('You can view and download here, but not make changes.')
+    await attempt()
+    await refusal.locator('..').getByRole('button', { name: 'Close' }).click()
+    await refusal.waitFor({ state: 'detached' })
+  }
+  page.off('request', note)
+  assert.deepEqual(writes, [])
+})
+
 test('the trash of a space says who deleted, and restores without the folder or to a picked one', async () => {
   for (const name of ['first.txt', 'second.txt']) {
     await put(ana, space, `/Old/${name}`)
@@ -141,6 +165,71 @@ test('files of a space show their author and their links, take stars, and are re
   }
   await inSideBar('Shared links').click()
   await ana.page.getByText('Sales Team/prices.txt').waitFor()
+})
+
+test('Starred, Recent and Photos follow what others do in a space', async () => {
+  const { page } = ana
+  /** Returns when the page has begun to follow the space. */
+  const follows = (name) => Promise.all([page.waitForResponse(`**/files/list/latest_cursor?root=${space}`), inSideBar(name).click()])
+  await follows('Starred')
+  await ana.row('prices.txt').getByText('· bob').waitFor()
+  await put(ana, space, '/prices.txt', 'higher')
+  await ana.row('prices.txt').getByText('· ana').waitFor()
+
+  await follows('Recent')
+  await put(bob, space, '/news.txt')
+  await ana.sees('news.txt')
+  await put(bob, space, '/prices.txt')
+
+  await follows('Photos')
+  await page.getByText('Pictures and videos from all your folders').waitFor()
+  await put(bob, space, '/Fair/stand.png', await page.screenshot())
+  await page.waitForFunction(() => document.querySelector('[aria-label="stand.png"] img')?.naturalWidth === 480)
+  await page.getByLabel('stand.png').click()
+  await page.waitForFunction(() => document.querySelector('dialog img')?.naturalWidth === 1280)
+  await ana.clicks('Close')
+})
+
+test('an editor uploads a folder to a space, finds a file of it, and restores a version', async () => {
+  const { page } = bob
+  mkdirSync(join(folder, 'Leads/North'), { recursive: true })
+  writeFileSync(join(folder, 'Leads/North/harbour.txt'), 'first')
+  await opens(bob, space)
+  await page.getByRole('button', { name: 'Upload folder' }).waitFor()
+  await page.setInputFiles('input[data-role=folder]', join(folder, 'Leads'))
+  await bob.hasUploaded('harbour.txt')
+  await put(ana, space, '/Leads/North/harbour.txt', 'second')
+  await page.getByRole('searchbox').fill('harbour')
+  await page.keyboard.press('Enter')
+  await bob.row('harbour.txt').filter({ hasText: 'Sales Team/Leads/North' }).waitFor()
+  await chooses(bob, 'harbour.txt', 'Versions')
+  await page.locator('dialog').getByRole('button', { name: 'Restore' }).click()
+  await page.getByText('Restored as the current version.').waitFor()
+  assert.equal(await (await page.request.get(`${node.web}/files/download?root=${space}&path=/Leads/North/harbour.txt`)).text(), 'first')
+})
+
+test('a space says that it is nearly full, and what to do about a file that does not fit', async () => {
+  const { page } = ana
+  const limit = (quota_bytes) => root.asks(node, 'PATCH', '/admin/v1/spaces/Sales%20Team', { quota_bytes })
+  const { quota, bucket } = await ana.asks(node, 'GET', `/account?root=${space}`)
+  await limit(quota.used + 100)
+  await opens(ana, space)
+  await page.getByText('This space is nearly full. Empty its trash').waitFor()
+  await ana.checkAccessibility('a space that is nearly full')
+  await page.setInputFiles('input[data-role=files]', { name: 'film.mp4', mimeType: 'video/mp4', buffer: Buffer.alloc(1000) })
+  await page.getByText('failed: There is not enough storage here.').waitFor()
+  await limit(null)
+  await inSideBar('Buckets').click()
+  await page.locator('li', { hasText: bucket }).getByText('Space Sales Team').waitFor()
+})
+
+test('a folder whose share has ended says so, and leads home', async () => {
+  await post(bob, '', '/members/remove', { path: '/Trips', user: 'ana' })
+  await opens(ana, trips)
+  await ana.page.getByText('This folder no longer exists, or you have no access to it.').waitFor()
+  await ana.checkAccessibility('a share that has ended')
+  await ana.page.getByRole('link', { name: 'Go to “Home”' }).click()
+  await ana.sees('offer.txt')
 })
 
 test('a file with comments has a mark, and a mention leads to it', async () => {

@@ -20,6 +20,9 @@
   const kinds: api.MailKind[] = ['shares', 'uploads', 'mentions', 'alarms']
   const isAdmin = $derived(session.state.is === 'in' && session.state.admin)
   let settings = $state.raw<api.MailSettings>()
+  // During an upgrade, an older machine knows only the ASCII form of an address.
+  const current = $derived(settings?.display_address ?? settings?.address)
+  const pending = $derived(settings?.display_pending_address ?? settings?.pending_address)
   let address = $state('')
   let password = $state('')
   let offer = $state.raw<Offer | null>(null)
@@ -28,7 +31,7 @@
 
   void attempt(async () => {
     const found = await api.settings()
-    address = found.address ?? ''
+    address = found.display_address ?? found.address ?? ''
     language = found.language
     wanted = kinds.filter((kind) => !found.muted.includes(kind))
     settings = found
@@ -59,8 +62,8 @@
 
 {#if settings?.available}
   <Card title={t('mail_title')}>
-    <p>{settings.address ? t(settings.managed ? 'mail_managed' : 'mail_goes_to', { address: settings.address }) : t('mail_no_address')}</p>
-    {#if settings.pending_address}<Notice tone="warn">{t('mail_pending', { address: settings.pending_address })}</Notice>{/if}
+    <p>{current ? t(settings.managed ? 'mail_managed' : 'mail_goes_to', { address: current }) : t('mail_no_address')}</p>
+    {#if pending}<Notice tone="warn">{t('mail_pending', { address: pending })}</Notice>{/if}
     {#if !settings.managed}
       <ShortForm submit={changeAddress}>
         <Field label={t('mail_address_or_none')} {...addressInput} autocomplete="email" bind:value={address} />
@@ -81,7 +84,7 @@
 {:else if settings}
   <Card title={t('mail_title')}>
     <p>{t('mail_not_sent')}</p>
-    {#if settings.address}<p>{t('mail_known_as', { address: settings.address })}</p>{/if}
+    {#if current}<p>{t('mail_known_as', { address: current })}</p>{/if}
   </Card>
 {/if}
 {#if offer}<Dialog title={t('mail_set_address')} close={() => (offer = null)}><SecondStep first={offer} send={changeWith} /></Dialog>{/if}

@@ -2,17 +2,17 @@
 <script lang="ts">
   import type { Account } from '../api/types'
   import Meter from '../ui/Meter.svelte'
-  import { bytes, t, usedOf } from '../words/words'
+  import { t, usedOf } from '../words/words'
+  import { isNearlyFull, partsOf } from './storage'
 
   const { quota, hasParts = false }: { quota: Account['quota']; hasParts?: boolean } = $props()
-  const NEARLY_FULL = 0.9
 </script>
 
 <div class="quota">
   <p class="soft">{t('quota_own')}</p>
-  {#if quota.limit}<Meter role="meter" label={t('quota_own')} part={quota.used} whole={quota.limit} bad={quota.used > quota.limit * NEARLY_FULL} />{/if}
+  {#if quota.limit}<Meter role="meter" label={t('quota_own')} part={quota.used} whole={quota.limit} bad={isNearlyFull(quota)} />{/if}
   <p>{usedOf(quota.used, quota.limit)}</p>
-  {#if hasParts}<p class="soft">{t('quota_parts', { live: bytes(quota.live), versions: bytes(quota.versions), trash: bytes(quota.trash) })}</p>{/if}
+  {#if hasParts}<p class="soft">{partsOf(quota)}</p>{/if}
 </div>
 
 <style>

@@ -25,5 +25,8 @@ export const status = () => call<MailStatus>('GET', '/admin/v1/mail')
 export const sendTest = (address: string) => call('POST', '/admin/v1/mail/test', { address } satisfies AdminSchema['Addressee'])
 /** There is a `link` only without a mail server. */
 export const invite = (invitation: Invitation) => call<AdminSchema['Invited']>('POST', '/admin/v1/mail/invitations', invitation)
-export const addressOf = async (name: string) => (await call<AdminSchema['MailRecipient']>('GET', ofUser(name))).address
+export async function addressOf(name: string): Promise<string | null | undefined> {
+  const recipient = await call<AdminSchema['MailRecipient']>('GET', ofUser(name))
+  return recipient.display_address ?? recipient.address
+}
 export const setAddress = (name: string, address: string | null) => call('POST', ofUser(name), { address } satisfies AdminSchema['Addressee'])

@@ -3,7 +3,7 @@ import type { Schema } from './request'
 
 /** A file of a drive, a file behind a share link, or an object of a bucket. Only the first has an author and comments. */
 export type FileEntry = { type: 'file' } & Pick<Schema['FileJson'], 'id' | 'name' | 'path' | 'rev' | 'size' | 'modified' | 'client_modified' | 'mime_type'> &
-  Partial<Pick<Schema['FileJson'], 'author' | 'author_deleted' | 'comments'>>
+  Partial<Pick<Schema['FileJson'], 'author' | 'author_deleted' | 'by_visitor' | 'comments'>>
 
 /** A folder of a bucket, which is only what keys have in common, has neither a time nor a size. */
 export type FolderEntry = { type: 'folder' } & Pick<Schema['FolderJson'], 'id' | 'name' | 'path'> & Partial<Pick<Schema['FolderJson'], 'created' | 'bytes'>>

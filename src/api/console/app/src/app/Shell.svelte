@@ -64,7 +64,7 @@
   let box = $state<HTMLInputElement>()
 
   const home = $derived(router.route.page === 'drive' ? homeOf(router.route.path) : '')
-  const page = $derived(shared.isInSpace(home) ? home : router.route.page === 'bucket' ? 'buckets' : router.route.page)
+  const page = $derived(shared.isInSpace(home) ? home : home ? 'with-me' : router.route.page === 'bucket' ? 'buckets' : router.route.page)
 
   const name = $derived(info?.display_name || user)
   const news: Record<string, number> = $derived({ 'with-me': shared.unseen.length, mentions: mentions.unseen })
@@ -112,7 +112,7 @@
   function tellOfShares() {
     const untold = shared.takeUntold()
     const [first] = untold
-    if (!first || page === 'with-me') return
+    if (!first || router.route.page === 'with-me') return
     const one = t(first.space ? 'with_me_told_space' : 'with_me_told_by', { owner: first.owner_title, name: first.title })
     const text = untold.length > 1 ? t('with_me_told', { count: untold.length }) : one
     toasts.say(text, { text: t('with_me_show'), run: () => router.go('/with-me') })
@@ -143,6 +143,7 @@
   {@const count = news[room.page] ?? 0}
   <a
     href={room.address}
+    title={'title' in room ? harmless(room.title) : undefined}
     class={{ takes: take, target: take && target === room.page }}
     onclick={follow}
     ondragover={(event) => take && (event.preventDefault(), (target = room.page))}
@@ -337,9 +338,6 @@
     outline: 2px solid var(--clay);
   }
   b {
-    position: absolute;
-    inset-block-start: 0;
-    inset-inline-start: 1.5rem;
     min-width: 1.125rem;
     padding: 0 var(--gap-1);
     font-size: 0.6875rem;
@@ -401,6 +399,8 @@
       justify-content: space-around;
     }
     nav b {
+      position: absolute;
+      inset-block-start: 0;
       inset-inline-start: 55%;
     }
     nav .later {

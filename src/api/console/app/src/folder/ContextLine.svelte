@@ -29,7 +29,7 @@
   :global(.row:not(.tile):has(> .context)) {
     padding-bottom: 1.4rem;
   }
-  /* On a phone, the time is below the name, too. */
+  /* In a narrow window, the time is below the name, too. */
   :global(.row:not(.tile):has(> .context) > .modified) {
     bottom: 1.7rem;
   }

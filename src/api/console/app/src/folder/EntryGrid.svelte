@@ -9,6 +9,7 @@
   import ContextMenu from './ContextMenu.svelte'
   import EntryCells from './EntryCells.svelte'
   import type { Item } from './EntryMenu.svelte'
+  import { kindOf } from './kind'
   import { columns, type Column, type Order } from './order'
   import { dragged, Selection } from './selection.svelte'
   import { sharing } from './sharing.svelte'
@@ -24,7 +25,8 @@
     key?: (event: KeyboardEvent, entries: Entry[]) => void
     /** What can be done with the selected entries, for the menu of a right click. */
     items?: Item[]
-    dropInto?: (entry: Entry, entries: Entry[]) => void
+    /** Returns what dropping entries on a folder does, or nothing if it cannot take them. */
+    moverTo?: (folder: Entry, entries: Entry[]) => (() => void) | undefined
     /** Receives local files that are dropped on a folder. */
     receive?: (entry: Entry, data: DataTransfer) => void
     placeOf?: (entry: Entry) => string
@@ -44,7 +46,7 @@
     below?: Snippet<[Entry]>
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, marksShared = false, authorOf, times, more, tiles = false, isLoading = false, picturesOf, below, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, moverTo, receive, placeOf, marksShared = false, authorOf, times, more, tiles = false, isLoading = false, picturesOf, below, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
   const TILE_WIDTH = 172
@@ -84,6 +86,9 @@
     dragged.entries = selection.isDragged ? selection.entries(entries) : []
     return () => (dragged.entries = [])
   })
+
+  /** In a list, its first page would be a white square. */
+  const isPdf = (entry: Entry) => entry.type === 'file' && kindOf(entry) === 'pdf'
 
   function sortBy(by: Column) {
     sort?.({ by, down: order?.by === by ? !order.down : false })
@@ -216,7 +221,7 @@
   /** Returns what a drop on this entry would do, or undefined if it cannot take the dragged data. */
   function drop({ dataTransfer }: DragEvent, entry: Entry): (() => void) | undefined {
     if (entry.type !== 'folder' || !dataTransfer) return undefined
-    if (dropInto && dataTransfer.types.includes(DRAGGED)) return () => dropInto(entry, selection.entries(entries))
+    if (moverTo && dataTransfer.types.includes(DRAGGED)) return moverTo(entry, selection.entries(entries))
     return receive && dataTransfer.types.includes('Files') ? () => receive(entry, dataTransfer) : undefined
   }
 
@@ -287,7 +292,7 @@
             style:inset-inline-start="{((index % layout.columns) * 100) / layout.columns}%"
             style:width="{100 / layout.columns}%"
             style:height="{layout.height}px"
-            draggable={dropInto && !byTouch ? 'true' : undefined}
+            draggable={moverTo && !byTouch ? 'true' : undefined}
             onpointerdown={(event) => press(event, index)}
             onpointerup={release}
             onpointercancel={release}
@@ -307,7 +312,7 @@
               author={authorOf?.(entry)}
               menu={hasMenu ? (event) => openMenu(event, entry, index) : undefined}
               time={times?.of(entry)}
-              pictures={picturesOf?.(entry)}
+              pictures={tiles || !isPdf(entry) ? picturesOf?.(entry) : undefined}
               name={(event) => chooseName(event, entry, index)}
               tick={(event) => (event.stopPropagation(), selection.toggle(entries, index))}
             />
@@ -446,7 +451,7 @@
     color: var(--ink-soft);
     pointer-events: none;
   }
-  @media (max-width: 40rem) {
+  @media (max-width: 68rem) {
     .row {
       grid-template-columns: minmax(0, 1fr) auto;
     }

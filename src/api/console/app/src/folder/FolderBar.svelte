@@ -53,17 +53,9 @@
     background: var(--clay-tint);
     border-color: var(--clay);
   }
-  @media (max-width: 40rem) {
+  @media (max-width: 68rem) {
     .bar {
-      row-gap: 0;
       padding-bottom: var(--gap-2);
-    }
-    p {
-      line-height: var(--target);
-    }
-    .path,
-    .buttons {
-      flex: 1 1 100%;
     }
     .buttons {
       flex-wrap: nowrap;
@@ -75,10 +67,22 @@
       flex-direction: column;
       gap: 0;
       min-width: var(--target);
-      padding: var(--gap-1) 2px;
+      padding: var(--gap-1) clamp(2px, 2vw - 0.4rem, 0.5rem);
       font-size: 0.6875rem;
       font-weight: 400;
       white-space: normal;
+    }
+  }
+  @media (max-width: 40rem) {
+    .bar {
+      row-gap: 0;
+    }
+    p {
+      line-height: var(--target);
+    }
+    .path,
+    .buttons {
+      flex: 1 1 100%;
     }
   }
 </style>

@@ -79,14 +79,21 @@
     below={Object.keys(lines).length > 0 ? context : undefined}
     marksShared
     {authorOf}
-    dropInto={(entry, some) => moverTo(some, entry.path)?.()}
+    moverTo={(entry, some) => moverTo(some, entry.path)}
   >
     {#snippet empty()}
       {#if !loading && !error}<Icon name={none.icon} size={40} />{/if}
       <p role="status">{loading ? t('loading') : error ? '' : none.text}</p>
     {/snippet}
   </EntryGrid>
-  {#if found.more || contents?.found.more}<p role="status">{t('search_more', { count: entries.length })}</p>{/if}
-  {#if contents?.found.partlySearched.length}<p role="status">{t('search_partly', { names: contents.found.partlySearched.map(harmless).join(', ') })}</p>{/if}
-  {#if contents?.found.isIndexing}<p role="status">{t('search_indexing')}</p>{/if}
+  {#if found.more || contents?.found.more}<p class="note" role="status">{t('search_more', { count: entries.length })}</p>{/if}
+  {#if contents?.found.partlySearched.length}<p class="note" role="status">{t('search_partly', { names: contents.found.partlySearched.map(harmless).join(', ') })}</p>{/if}
+  {#if contents?.found.isIndexing}<p class="note" role="status">{t('search_indexing')}</p>{/if}
 </Page>
+
+<style>
+  .note {
+    font-size: var(--text-small);
+    color: var(--ink-soft);
+  }
+</style>

@@ -33,7 +33,7 @@
   :global(.tile) .mark span {
     display: none;
   }
-  @media (max-width: 56rem) {
+  @media (max-width: 68rem) {
     .mark {
       padding: 0 var(--gap-1);
     }

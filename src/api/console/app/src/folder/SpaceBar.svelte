@@ -1,5 +1,6 @@
 <!-- Above the folders of a team space: its usage, its trash, its members, its name, and its held devices. -->
 <script lang="ts">
+  import { isNearlyFull, partsOf } from '../account/storage'
   import { account, rename } from '../api/spaces'
   import { Asked, repeat } from '../app/asked.svelte'
   import { afterChanges } from '../app/live'
@@ -11,8 +12,10 @@
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
   import type { IconName } from '../ui/icons'
+  import Meter from '../ui/Meter.svelte'
+  import Notice from '../ui/Notice.svelte'
   import { tray } from '../upload/tray.svelte'
-  import { bytes, t, usedOf, type Word } from '../words/words'
+  import { t, usedOf, type Word } from '../words/words'
   import { attempt } from './actions'
   import { shared } from './shared.svelte'
 
@@ -20,6 +23,7 @@
   const { home }: { home: string } = $props()
   const info = new Asked(() => account(home))
   const name = $derived(shared.title(home))
+  const quota = $derived(info.value?.quota)
   let hasMembers = $state(false)
   let isRenaming = $state(false)
 
@@ -41,11 +45,11 @@
 
 {#if shared.isManaged(home)}<Held {home} devices={info.value?.held ?? []} answered={info.ask} />{/if}
 <section aria-label={t('space_named', { name })}>
+  {#if quota?.limit}<div class="meter"><Meter role="meter" label={t('usage')} part={quota.used} whole={quota.limit} bad={isNearlyFull(quota)} /></div>{/if}
   <p>
-    {#if info.value}
-      {@const { quota, bucket } = info.value}
+    {#if quota}
       {usedOf(quota.used, quota.limit)}
-      <span>· {t('space_details', { versions: bytes(quota.versions), trash: bytes(quota.trash), bucket })}</span>
+      <span>({partsOf(quota)})</span>
     {/if}
   </p>
   {#if !shared.isForLooking(home)}{@render tool('trash', 'nav_trash', () => router.go(trashAddress(home)))}{/if}
@@ -54,6 +58,9 @@
     {@render tool('pen', 'space_rename', () => (isRenaming = true))}
   {/if}
 </section>
+{#if quota && isNearlyFull(quota) && !shared.isForLooking(home)}
+  <div class="warning"><Notice tone="warn">{t(shared.isManaged(home) ? 'space_nearly_full' : 'space_nearly_full_ask')}</Notice></div>
+{/if}
 {#if hasMembers}<Dialog title={t('team_members_of', { name })} {close}><Members path={home} /></Dialog>{/if}
 {#if isRenaming}
   <NameDialog title={t('rename_title', { name })} label={t('rename_name')} {name} note={t('space_rename_text')} submit={retitle} close={() => (isRenaming = false)} />
@@ -65,6 +72,14 @@
     align-items: center;
     min-height: var(--target);
   }
+  .meter {
+    width: 5rem;
+    margin-inline-end: var(--gap-2);
+  }
+  .warning {
+    margin-bottom: var(--gap-2);
+    font-size: var(--text-small);
+  }
   p {
     flex: 1;
     font-size: var(--text-small);
@@ -75,13 +90,17 @@
     padding: 0 var(--gap-3);
     font-size: var(--text-small);
   }
-  @media (max-width: 40rem) {
-    span {
-      position: absolute;
-      width: 1px;
-      height: 1px;
-      overflow: hidden;
-      clip-path: inset(50%);
+  @media (max-width: 68rem) {
+    .meter,
+    p span {
+      display: none;
+    }
+    section :global(button) {
+      flex-direction: column;
+      gap: 0;
+      padding: 0 var(--gap-2);
+      font-size: 0.6875rem;
+      font-weight: 400;
     }
   }
 </style>

@@ -10,6 +10,7 @@ import { homeOf } from '../api/place'
 import type { Entry, FileEntry } from '../api/types'
 import { t } from '../words/words'
 import { download } from './archives'
+import { authorName } from './author'
 import { clipboard } from './clipboard.svelte'
 import type { Item } from './EntryMenu.svelte'
 import { folder } from './folder.svelte'
@@ -114,10 +115,19 @@ export const copy = (entries: Entry[], to: string) =>
     toasts.say(t('copied_entries', { count: entries.length }))
   })
 
+/** For keys, which cannot be hidden from a viewer as buttons are. */
+export function ifWritable(path: string, action: () => void): void {
+  if (shared.isForLooking(path)) toasts.say(t('read_only'))
+  else action()
+}
+
 export function paste(to: string): void {
-  const held = clipboard.take()
-  if (held?.cut) moveOrAsk(held.entries, to)
-  else if (held) void copy(held.entries, to)
+  if (!clipboard.held) return
+  ifWritable(to, () => {
+    const held = clipboard.take()
+    if (held?.cut) moveOrAsk(held.entries, to)
+    else if (held) void copy(held.entries, to)
+  })
 }
 
 export const remove = (entries: Entry[]) =>
@@ -126,7 +136,8 @@ export const remove = (entries: Entry[]) =>
     const trashed: (string | null)[] = []
     for (const entry of entries) trashed.push((await files.remove(entry.path)).trashed ?? null)
     const run = () => attempt(() => Promise.all(trashed.filter((item) => item !== null).map((item) => files.undelete(item))))
-    toasts.say(t('deleted', { count: trashed.length }), { text: t('undo'), run })
+    const owner = shared.ownerOf(entries[0]?.path ?? '')
+    toasts.say(owner ? t('deleted_of', { count: trashed.length, owner }) : t('deleted', { count: trashed.length }), { text: t('undo'), run })
   })
 
 /** Stars the entries, or takes their stars away if all have one. */
@@ -150,6 +161,7 @@ export function pressed(event: KeyboardEvent, entries: Entry[]): boolean {
   const control = event.ctrlKey || event.metaKey
   if (!first || event.altKey || (control && !['x', 'c'].includes(event.key))) return false
   if (control) clipboard.hold(entries, event.key === 'x' && shared.mayTake(entries))
+  else if (['F2', 'Delete'].includes(event.key) && !shared.mayTake(entries)) toasts.say(t(entries.some(({ path }) => shared.isTop(path)) ? 'owner_only' : 'read_only'))
   else if (event.key === 'F2') dialogs.open = { is: 'rename', entry: first }
   else if (event.key === 'Delete') void remove(entries)
   else if (event.key === 's') void toggleStars(entries)
@@ -164,9 +176,8 @@ const editorOf = (entry: FileEntry) =>
 
 /** Returns who changed a file last. In one's own drive, only the names of others are news. */
 export function authorOf(entry: Entry): string {
-  if (entry.type !== 'file' || !entry.author) return ''
-  if (entry.author_deleted) return t('author_deleted')
-  return homeOf(entry.path) || entry.author !== session.user ? entry.author : ''
+  const name = entry.type === 'file' ? authorName(entry) : ''
+  return homeOf(entry.path) || name !== session.user ? name : ''
 }
 
 /** Returns what can be done with entries of a drive. `among` are the entries around them. */

@@ -38,11 +38,17 @@ class Shared {
     this.folders = await members.shared()
   }
 
+  /** Loads the list if it lacks the drive of one of these paths, which may have been shared a moment ago. */
+  learn(paths: string[]): void {
+    const homes = new Set(paths.map(homeOf))
+    if ([...homes].some((home) => home && !this.#at(home))) void this.load().catch(() => {})
+  }
+
   /** Returns the name that is shown for the folder at a path. */
   title(path: string): string {
     if (!path) return t('files_home')
     if (path !== homeOf(path)) return nameOf(path)
-    return this.#at(path)?.title ?? t('nav_with_me')
+    return this.#at(path)?.title ?? '…'
   }
 
   /** Returns the folder of an entry, as it is shown beside its name. */
@@ -71,13 +77,23 @@ class Shared {
     return this.#at(path)?.entry !== undefined
   }
 
-  /** Whether the user may only read there. */
+  /** Whether the user may only read there. That also holds for a drive that is not in the list. */
   isForLooking(path: string): boolean {
-    return this.#at(path)?.role === 'viewer'
+    return homeOf(path) !== '' && (this.#at(path)?.role ?? 'viewer') === 'viewer'
+  }
+
+  /** Whether the list lacks the drive, for example because its share has ended. */
+  isUnknown(path: string): boolean {
+    return this.folders !== null && homeOf(path) !== '' && !this.#at(path)
   }
 
   isInSpace(path: string): boolean {
     return this.#at(path)?.space === true
+  }
+
+  /** Returns whose folder or file this is, unless it is the user's own or in a space. */
+  ownerOf(path: string): string | undefined {
+    return this.isInSpace(path) ? undefined : this.#at(path)?.owner_title
   }
 
   /** Whether the user may do there what an owner may. */

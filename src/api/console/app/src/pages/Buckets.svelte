@@ -3,9 +3,12 @@
   import { untrack } from 'svelte'
   import { usage } from '../api/account'
   import * as api from '../api/buckets'
+  import { pathOf } from '../api/members'
+  import * as spaces from '../api/spaces'
   import { bucketAddress, router } from '../app/route.svelte'
   import { attempt } from '../folder/actions'
   import { keepOpened, opened, parsePlace } from '../folder/opened'
+  import { shared } from '../folder/shared.svelte'
   import { isBucketName } from '../panels/limits'
   import { marksOf } from '../panels/marks'
   import OpenBucket from '../panels/OpenBucket.svelte'
@@ -26,6 +29,9 @@
   const MANY = 12
   let buckets = $state.raw<api.Bucket[] | null>(null)
   let ofSpaces = $state.raw<string[]>([])
+  /** The titles of spaces by their buckets, whose names may tell nothing. */
+  const titles = $state<Record<string, string>>({})
+  const homes = $derived(shared.spaces.map(pathOf).join(' '))
   let error = $state.raw<unknown>(null)
   let filter = $state('')
   let adding = $state(false)
@@ -51,6 +57,9 @@
   }
 
   $effect(() => input?.focus())
+  $effect(() => {
+    for (const home of homes.split(' ').filter(Boolean)) spaces.account(home).then(({ bucket }) => (titles[bucket] = shared.title(home)), () => {})
+  })
 
   function remember(place: string) {
     const { name } = parsePlace(place)
@@ -102,7 +111,7 @@
       <Card title={t('buckets_of_others')}>
         <ul>
           {#each ofSpaces as name (name)}
-            <Row {name} address={bucketAddress(name)} note="" />
+            <Row {name} address={bucketAddress(name)} note={titles[name] ? t('space_named', { name: titles[name] }) : ''} />
           {/each}
           {#each ofOthers as place (place)}
             <Row name={place.slice(0, -1)} address={parsePlace(place).address} note="">

@@ -45,10 +45,10 @@
       <h1>{step ? t(`mail_${step}_title`) : t('product')}</h1>
     </header>
     {#if step}
-      <p role="status">{t(isDone ? `mail_${step}_done` : `mail_${step}_text`, { user: link?.user ?? '', address: link?.address ?? '' })}</p>
+      <p role="status">{t(isDone ? `mail_${step}_done` : `mail_${step}_text`, { user: link?.user ?? '', address: link?.display_address ?? link?.address ?? '' })}</p>
       {#if !isDone}
         {#if !link}
-          <Field label={t('signin_user')} autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
+          <Field label={t('signin_who')} autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
         {:else if link.kind !== 'address'}
           <Field label={t('signin_user')} autocomplete="username" readonly value={link.user} />
           <Field label={t('password_new')} type="password" autocomplete="new-password" required bind:value={password} />

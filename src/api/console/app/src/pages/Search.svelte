@@ -87,5 +87,11 @@
   }
   .filters :global(select) {
     min-width: 0;
+    text-overflow: ellipsis;
+  }
+  @media (max-width: 40rem) {
+    .filters {
+      grid-auto-columns: minmax(0, auto);
+    }
   }
 </style>

@@ -16,7 +16,7 @@
   import Page from '../ui/Page.svelte'
   import Row from '../ui/Row.svelte'
   import { tray } from '../upload/tray.svelte'
-  import { bytes, dateTime, t } from '../words/words'
+  import { bytes, shortDate, t } from '../words/words'
 
   /** The roots of those that were unseen. They keep their mark until the page is left. */
   const fresh = new SvelteSet<string>()
@@ -56,8 +56,8 @@
       <ul>
         {#each shared.folders as folder (folder.root)}
           {@const { title: name, owner_title: owner, role, team, entry, space } = folder}
-          {@const since = t(space ? 'with_me_member_since' : 'with_me_since', { owner, date: dateTime(folder.since) })}
-          <Row {name} icon={entry ? iconOf(entry) : space ? 'space' : 'folder'} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t(space ? 'with_me_space' : 'with_me_folder')} · {since}{team ? ` · ${team}` : ''}">
+          {@const since = t(space ? 'with_me_member_since' : 'with_me_since', { owner, date: shortDate(folder.since) })}
+          <Row {name} address={entry ? `/with-me?preview=${encodeURIComponent(entry.path)}` : driveAddress(members.pathOf(folder))} icon={entry ? iconOf(entry) : space ? 'space' : 'folder'} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t(space ? 'with_me_space' : 'with_me_folder')} · {since}{team ? ` · ${team}` : ''}">
             {#if entry && role === 'editor'}
               <IconButton icon="upload" label={t('with_me_replace', { name })} onclick={() => pick(entry)} />
               <IconButton icon="history" label={t('versions_of', { name })} onclick={() => (dialogs.open = { is: 'versions', entry, among: [] })} />

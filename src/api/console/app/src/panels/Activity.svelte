@@ -3,6 +3,7 @@
   import * as files from '../api/files'
   import type { Happening } from '../api/types'
   import { driveAddress, router } from '../app/route.svelte'
+  import { authorName } from '../folder/author'
   import { iconOf } from '../folder/kind'
   import { nameOf, parentOf } from '../folder/path'
   import { shared } from '../folder/shared.svelte'
@@ -42,7 +43,7 @@
 <Dialog title={t('activity_of', { name: shared.title(folder) })} {close} side>
   <ul>
     {#each events as event (event)}
-      {@const { entry, action, author, time } = event}
+      {@const { entry, action, time } = event}
       {@const parent = parentOf(entry.path)}
       <li>
         <Icon name={entry.type !== 'removed' ? iconOf(entry) : action === 'deleted' ? 'trash' : 'move'} />
@@ -52,7 +53,7 @@
           {:else}
             <a href={driveAddress(entry.type === 'folder' ? entry.path : parent)} onclick={(click) => (router.follow(click), close())}>{harmless(entry.name)}</a>
           {/if}
-          <p class="soft" title={dateTime(time)}>{[what(event), author, shortDate(time)].filter(Boolean).join(' · ')}</p>
+          <p class="soft" title={dateTime(time)}>{[what(event), authorName(event), shortDate(time)].filter(Boolean).join(' · ')}</p>
           {#if parent !== folder}<p class="soft">{t('activity_in', { folder: parent.slice(folder.length + 1) })}</p>{/if}
         </div>
       </li>

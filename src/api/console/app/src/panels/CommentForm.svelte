@@ -19,7 +19,7 @@
   const TYPING_MS = 150
   const CHARACTERS_MAX = 2000
   /** As the server finds mentions. */
-  const TYPED = /(?<![\p{L}\p{N}])@([\p{L}\p{N}_.@+-]+)$/u
+  const TYPED = /(?<![^\P{L}\p{sc=Hang}\p{sc=Hira}\p{sc=Kana}\p{sc=Han}]|\p{N})[@＠]([\p{L}\p{N}_.@+-]+)$/u
   const id = $props.id()
   let area = $state<HTMLTextAreaElement>()
   let caret = $state(0)

@@ -60,8 +60,8 @@
     await transfers.ask()
   }
 
-  function textOf({ state, reason, incoming, name, from, to, files, bytes: size }: api.Transfer): string {
-    const holes = { name, from, to, files, size: bytes(size) }
+  function textOf({ state, reason, incoming, name, from, from_title, to, to_title, files, bytes: size }: api.Transfer): string {
+    const holes = { name, from: from_title || from, to: to_title || to, files, size: bytes(size) }
     if (state === 'offered') return t(incoming ? 'transfer_offer' : 'transfer_offered', holes)
     if (state === 'done') return t(incoming ? 'transfer_received' : 'transfer_given', holes)
     if (state === 'declined' || state === 'stopping') return t(`transfer_${state}`, holes)
@@ -105,8 +105,10 @@
         {/if}
       </div>
       {#if state === 'offered' && incoming}
-        <Button weight="main" onclick={() => answer('accept', id)}>{t('transfer_accept')}</Button>
-        <Button onclick={() => answer('decline', id)}>{t('transfer_decline')}</Button>
+        <div class="answers">
+          <Button weight="main" onclick={() => answer('accept', id)}>{t('transfer_accept')}</Button>
+          <Button onclick={() => answer('decline', id)}>{t('transfer_decline')}</Button>
+        </div>
       {:else if state === 'offered' || state === 'copying'}
         <Button onclick={() => answer('cancel', id)}>{t('transfer_cancel')}</Button>
       {:else if !isRunning(transfer)}
@@ -136,6 +138,10 @@
   }
   .bad {
     border-inline-start-color: var(--danger);
+  }
+  .answers {
+    display: flex;
+    gap: var(--gap-2);
   }
   .words {
     flex: 1 1 16rem;

@@ -20,7 +20,7 @@
       t(`role_${link.role}`),
       link.has_password && t('share_has_password'),
       link.expires && t('share_until', { date: dateTime(link.expires) }),
-      link.max_downloads ? t('share_count_of', { count: link.downloads, max: link.max_downloads }) : t('share_count', { count: link.downloads }),
+      link.role !== 'drop' && (link.max_downloads ? t('share_count_of', { count: link.downloads, max: link.max_downloads }) : t('share_count', { count: link.downloads })),
     ].filter(Boolean),
   )
 

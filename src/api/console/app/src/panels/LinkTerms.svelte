@@ -31,7 +31,7 @@
 
 <form {onsubmit}>
   <Field label={t('share_expires')} type="date" bind:value={typed.expires} />
-  <Field label={t('share_downloads')} type="number" min="1" bind:value={typed.downloads} />
+  {#if link.role !== 'drop'}<Field label={t('share_downloads')} type="number" min="1" bind:value={typed.downloads} />{/if}
   <Field label={t(link.has_password ? 'share_new_password' : 'share_password')} type="password" autocomplete="new-password" disabled={typed.isOpen} bind:value={typed.password} />
   {#if link.has_password}<label><input type="checkbox" bind:checked={typed.isOpen} />{t('share_no_password')}</label>{/if}
   <Button type="submit" weight="main">{t('save')}</Button>

@@ -70,7 +70,7 @@
 
 <div>
   <ShortForm submit={add}>
-    <NameField isTeam={wish.kind === 'team'} takesAddress={!space} bind:value={wish.name} />
+    <NameField isTeam={wish.kind === 'team'} takesAddress bind:value={wish.name} />
     <select aria-label={t('member_kind')} bind:value={wish.kind}>
       {#each kinds as kind (kind)}<option value={kind}>{t(`member_kind_${kind}`)}</option>{/each}
     </select>

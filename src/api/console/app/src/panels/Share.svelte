@@ -1,9 +1,11 @@
 <!-- Shares an entry by a link or with people. Its links come first, because copying one is the most common wish. -->
 <script lang="ts">
   import * as links from '../api/links'
+  import { homeOf } from '../api/place'
   import type { Entry, Role, ShareLink } from '../api/types'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Choice from '../ui/Choice.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -38,7 +40,7 @@
         // The link works until the end of the chosen day in local time.
         expires: expires ? new Date(`${expires}T23:59:59`).toISOString() : undefined,
         password: password || undefined,
-        max_downloads: downloads ? Number(downloads) : undefined,
+        max_downloads: downloads && role !== 'drop' ? Number(downloads) : undefined,
       }),
     )
     if (!created) return
@@ -73,7 +75,7 @@
           <summary>{t('share_terms')}</summary>
           <div class="terms">
             <Field label={t('share_expires')} type="date" bind:value={expires} />
-            <Field label={t('share_downloads')} type="number" min="1" bind:value={downloads} />
+            {#if role !== 'drop'}<Field label={t('share_downloads')} type="number" min="1" bind:value={downloads} />{/if}
             <Field label={t('share_password')} type="password" autocomplete="new-password" bind:value={password} />
           </div>
         </details>
@@ -82,6 +84,7 @@
       <div><Button onclick={() => (isAdding = true)}><Icon name="plus" size={18} />{t('share_another')}</Button></div>
     {/if}
     <h3>{t('share_people')}</h3>
+    {#if shared.isInSpace(entry.path)}<p>{t('space_has_access', { name: shared.title(homeOf(entry.path)) })}</p>{/if}
     <Members path={entry.path} />
   {/if}
 </Dialog>

@@ -4,6 +4,7 @@
   import type { FileEntry, Revision } from '../api/types'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { authorName } from '../folder/author'
   import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -56,7 +57,7 @@
           {dateTime(revision.modified)}
           {#if revision.is_head}<span class="head">{t('version_head')}</span>{/if}
         </p>
-        <p class="by">{t('version_by', { author: revision.author_deleted ? t('author_deleted') : revision.author, device: revision.device, size: bytes(revision.size) })}</p>
+        <p class="by">{t('version_by', { author: authorName(revision), device: revision.device, size: bytes(revision.size) })}</p>
         {#if shared.isManaged(entry.path)}
           <input
             type="text"

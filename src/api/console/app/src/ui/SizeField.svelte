@@ -1,14 +1,14 @@
 <!-- A field for a size, with its unit. If it is empty, there is no size. A size that is not touched stays exact. -->
 <script lang="ts">
   import { untrack } from 'svelte'
-  import { exactly, sizeUnits, t } from '../words/words'
+  import { inUnit, sizeUnits, t } from '../words/words'
   import Choice from './Choice.svelte'
   import Field from './Field.svelte'
 
   /** `unit` is offered while the field is empty. */
   let { label, bytes = $bindable(), unit: usual = 'GB' }: { label: string; bytes: number | null; unit?: string } = $props()
   // Not updated afterwards, because this would change what the user is typing, for example `1.`.
-  const first = untrack(() => (bytes ? exactly(bytes) : { count: bytes, unit: usual }))
+  const first = untrack(() => (bytes ? inUnit(bytes) : { count: bytes, unit: usual }))
   const units = Object.keys(sizeUnits).filter((name) => /^[MGT]/.test(name) || name === first.unit)
   let count = first.count
   let unit = $state(first.unit)

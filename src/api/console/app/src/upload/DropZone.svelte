@@ -1,5 +1,6 @@
 <!-- Uploads files that are dropped or pasted in the window to the shown folder, unless a folder's row takes them. -->
 <script lang="ts">
+  import { toasts } from '../app/toasts.svelte'
   import Icon from '../ui/Icon.svelte'
   import { t } from '../words/words'
   import type { Door } from './door'
@@ -7,10 +8,15 @@
   import { receive } from './receive'
 
   /** Without a `door`, the files go to the user's drive, or to the link that is open. */
-  const { folder, name, door }: { folder: string; name: string; door?: Door } = $props()
+  const { folder, name, door, isReadOnly = false }: { folder: string; name: string; door?: Door; isReadOnly?: boolean } = $props()
   let over = $state(false)
 
   const hasFiles = (data: DataTransfer | null): data is DataTransfer => data?.types.includes('Files') ?? false
+
+  function take(data: DataTransfer) {
+    if (isReadOnly) toasts.say(t('read_only'))
+    else receive(folder, data, door)
+  }
 
   function ondragover(event: DragEvent) {
     over = !event.defaultPrevented && hasFiles(event.dataTransfer)
@@ -21,13 +27,13 @@
     over = false
     if (event.defaultPrevented || !hasFiles(event.dataTransfer)) return
     event.preventDefault()
-    receive(folder, event.dataTransfer, door)
+    take(event.dataTransfer)
   }
 
   function onpaste(event: ClipboardEvent) {
     if (isTyping(event) || !hasFiles(event.clipboardData)) return
     event.preventDefault()
-    receive(folder, event.clipboardData, door)
+    take(event.clipboardData)
   }
 </script>
 
@@ -35,7 +41,7 @@
 
 {#if over}
   <div class="frame">
-    <p><Icon name="upload" />{t('drop_here', { folder: name })}</p>
+    <p>{#if isReadOnly}<Icon name="eye" />{t('read_only')}{:else}<Icon name="upload" />{t('drop_here', { folder: name })}{/if}</p>
   </div>
 {/if}
 

@@ -11,6 +11,7 @@
   let folded = $state(false)
   const left = $derived(tray.speed > 0 ? span((tray.total - tray.sent) / tray.speed) : '')
   const hasRows = $derived(tray.uploads.length + tray.refused.length > 0)
+  const hasFinished = $derived(tray.refused.length > 0 || tray.uploads.some(({ state }) => state === 'done' || state === 'skipped'))
   const title = $derived.by(() => {
     if (tray.active > 0) return t('tray_left', { count: tray.active })
     const count = (state: Upload['state']) => tray.uploads.filter((upload) => upload.state === state).length
@@ -103,7 +104,7 @@
           </li>
         {/each}
       </ul>
-      {#if tray.active === 0 && hasRows}<Button weight="quiet" onclick={() => tray.clear()}>{t('tray_clear')}</Button>{/if}
+      {#if tray.active === 0 && hasFinished}<Button weight="quiet" onclick={() => tray.clear()}>{t('tray_clear')}</Button>{/if}
     {/if}
   </section>
 {/if}

@@ -63,6 +63,7 @@ export const en = {
   quota_of: '{used} of {limit} used',
   quota_used: '{used} used',
   quota_parts: 'Files {live} · versions {versions} · trash {trash}',
+  quota_rest: 'buckets and unfinished uploads {size}',
   quota_own: 'Your storage',
 
   usage: 'Usage',
@@ -126,6 +127,9 @@ export const en = {
   folder_empty: 'Nothing here yet',
   folder_empty_hint: 'Drop files or folders anywhere on this page.',
   folder_missing: 'This folder no longer exists.',
+  folder_missing_shared: 'This folder no longer exists, or you have no access to it.',
+  folder_go_to: 'Go to “{name}”',
+  view_only: 'View only',
   entries: '{count} items',
   entries_one: '{count} item',
   entries_first: 'The first {count} items. Scroll for more.',
@@ -145,6 +149,8 @@ export const en = {
   upload_files: 'Upload files',
   upload_folder: 'Upload folder',
   drop_here: 'Drop to upload to {folder}',
+  read_only: 'You can view and download here, but not make changes.',
+  owner_only: 'Only its owner can rename or delete what was shared with you.',
   actions: 'Actions',
 
   open: 'Open',
@@ -189,6 +195,8 @@ export const en = {
   renamed: 'Renamed to “{name}”.',
   deleted: 'Moved {count} items to the trash.',
   deleted_one: 'Moved to the trash.',
+  deleted_of: 'Moved {count} items to the trash of {owner}.',
+  deleted_of_one: 'Moved to the trash of {owner}.',
   clipboard_cut: 'Ready to move: {count}. Open the destination folder and paste.',
   clipboard_copied: 'Ready to copy: {count}. Open the destination folder and paste.',
 
@@ -236,6 +244,7 @@ export const en = {
   version_head: 'current',
   version_by: '{author} · {device} · {size}',
   author_deleted: 'Deleted user',
+  author_visitor: 'Link visitor',
   version_restore: 'Restore',
   version_restored: 'Restored as the current version.',
   version_keep: 'Keep forever',
@@ -620,6 +629,7 @@ export const en = {
   error_offline: 'The server does not respond. Try again in a moment.',
   error_busy: 'The server cannot do this right now. Try again in a moment.',
   error_full: 'The disks of the server are full. Its administrator can add space.',
+  error_quota: 'There is not enough storage here. Empty the trash, delete old versions, or ask the administrator for more.',
   error_unknown: 'The request failed ({code}).',
 
   span_ms: '{count} ms',

@@ -97,13 +97,12 @@ export function bytes(count: number): string {
   return `${value.toLocaleString(language, { maximumFractionDigits: value < 10 && unit > 0 ? 1 : 0 })} ${byteUnits[unit]}`
 }
 
-export const sizeUnits: Record<string, number> = { PB: 1e15, TB: 1e12, GB: 1e9, MB: 1e6, kB: 1e3, B: 1, TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 }
+export const sizeUnits: Record<string, number> = Object.fromEntries(byteUnits.map((unit, power) => [unit, 1000 ** power]))
 
-/** Returns a size in the unit in which it is exact with the fewest digits, and at most two after the point. */
-export function exactly(size: number): { count: number; unit: string } {
-  const forms = Object.entries(sizeUnits).map(([unit, each]) => ({ unit, each, count: Number((size / each).toFixed(2)) }))
-  const exact = forms.filter(({ count, each }) => count >= 1 && Math.round(count * each) === size)
-  return exact.sort((one, other) => String(one.count).length - String(other.count).length)[0] ?? { count: size, unit: 'B' }
+/** Returns a size for a field: in the largest unit that it reaches, with at most two digits after the point. */
+export function inUnit(size: number): { count: number; unit: string } {
+  const [unit, each] = Object.entries(sizeUnits).findLast(([, each]) => size >= each) ?? ['B', 1]
+  return { count: Number((size / each).toFixed(2)), unit }
 }
 
 /** Returns how much of a quota is used. */
