@@ -22,7 +22,7 @@ use crate::failure::Code;
 use crate::queues::Queue;
 use crate::session::files::Files;
 pub use crate::session::files::Room;
-use crate::wire::{self, PACKET_BYTES_MAX, Request};
+use crate::wire::{self, PACKET_BYTES_MAX};
 
 /// Replies are sent when they have this size, or when no further request has arrived.
 const BATCH_BYTES: usize = 64 << 10;
