@@ -217,7 +217,7 @@ test('a space says that it is nearly full, and what to do about a file that does
   await page.getByText('This space is nearly full. Empty its trash').waitFor()
   await ana.checkAccessibility('a space that is nearly full')
   await page.setInputFiles('input[data-role=files]', { name: 'film.mp4', mimeType: 'video/mp4', buffer: Buffer.alloc(1000) })
-  await page.getByText('failed: There is not enough storage here.').waitFor()
+  await page.getByText('failed: There is not enough storage at the destination.').waitFor()
   await limit(null)
   await inSideBar('Buckets').click()
   await page.locator('li', { hasText: bucket }).getByText('Space Sales Team').waitFor()
@@ -283,6 +283,14 @@ test('the last manager leaves only after naming another', async () => {
   await ana.clicks('Members')
   await ana.page.getByLabel('Permission of bob').selectOption('manager')
   await ana.page.getByText('Saved.').waitFor()
+
+  await opens(bob, space)
+  await bob.clicks('Members')
+  await bob.page.getByLabel('Permission of bob').selectOption('editor')
+  await bob.page.waitForSelector('dialog', { state: 'detached' })
+  assert.equal(await bob.page.getByRole('button', { name: 'Members' }).count(), 0)
+  await post(ana, space, '/members/set', { path: '', user: 'bob', role: 'manager' })
+
   await ana.clicks('Remove ana')
   await ana.clicks('Leave')
   await ana.sees('offer.txt')

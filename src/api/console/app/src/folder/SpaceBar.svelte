@@ -61,7 +61,7 @@
 {#if quota && isNearlyFull(quota) && !shared.isForLooking(home)}
   <div class="warning"><Notice tone="warn">{t(shared.isManaged(home) ? 'space_nearly_full' : 'space_nearly_full_ask')}</Notice></div>
 {/if}
-{#if hasMembers}<Dialog title={t('team_members_of', { name })} {close}><Members path={home} /></Dialog>{/if}
+{#if hasMembers && shared.isManaged(home)}<Dialog title={t('team_members_of', { name })} {close}><Members path={home} /></Dialog>{/if}
 {#if isRenaming}
   <NameDialog title={t('rename_title', { name })} label={t('rename_name')} {name} note={t('space_rename_text')} submit={retitle} close={() => (isRenaming = false)} />
 {/if}

@@ -55,7 +55,9 @@
     const changed = await attempt(() => set({ ...member, role: select.value as members.MemberRole }))
     if (changed) toasts.say(t('user_saved'))
     else select.value = member.role
-    await load()
+    // The user may have given up the right to see this list.
+    if (!space && homeOf(path)) await shared.load().catch(() => {})
+    if (shared.isManaged(path)) await load()
   }
 
   const drop = ({ kind, name }: Member) => (space ? spaces.remove(space, name, kind === 'team') : (kind === 'team' ? teams.unshare : members.remove)(path, name))

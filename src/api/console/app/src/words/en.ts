@@ -629,7 +629,7 @@ export const en = {
   error_offline: 'The server does not respond. Try again in a moment.',
   error_busy: 'The server cannot do this right now. Try again in a moment.',
   error_full: 'The disks of the server are full. Its administrator can add space.',
-  error_quota: 'There is not enough storage here. Empty the trash, delete old versions, or ask the administrator for more.',
+  error_quota: 'There is not enough storage at the destination. Empty its trash, delete old versions, or ask the administrator for more.',
   error_unknown: 'The request failed ({code}).',
 
   span_ms: '{count} ms',
