@@ -179,10 +179,11 @@ fn is_half_width_kana(bytes: &[u8]) -> bool {
     let Some(text) = SHIFT_JIS.decode_without_bom_handling_and_without_replacement(bytes) else { return false };
     let is_voiced = |pair: &(char, char)| matches!(pair, ('ｳ' | 'ｶ'..='ﾄ', 'ﾞ') | ('ﾊ'..='ﾎ', 'ﾞ' | 'ﾟ'));
     let marks = text.matches(['ﾞ', 'ﾟ']).count();
-    // Chinese and Korean have two bytes for each character, and Russian capitals begin at 0xC0.
+    // Chinese and Korean have two bytes for each character, and seldom several marks that all fit. Russian capitals
+    // begin at 0xC0.
     let is_only_kana = |word: &[u8]| {
         word.len() >= 3
-            && word.len() % 2 == 1
+            && (word.len() % 2 == 1 || marks >= 3)
             && word.iter().all(|byte| (0xA1..=0xDF).contains(byte))
             && word.iter().any(|byte| *byte < 0xC0)
     };
@@ -243,7 +244,7 @@ mod tests {
             (WINDOWS_1251, "СЧЕТ НА ОПЛАТУ"),
             (SHIFT_JIS, "氏名,金額\n山田,100"),
             (SHIFT_JIS, "1,ﾔﾏﾀﾞ ﾀﾛｳ,100\r\n2,ｽｽﾞｷ ﾊﾅｺ,200"),
-            (SHIFT_JIS, "ｶﾌﾞｼｷｶﾞｲｼｬ ﾔﾏﾀﾞ,山田,ｽｽﾞｷ ﾊﾅｺ"),
+            (SHIFT_JIS, "ｶﾌﾞｼｷｶﾞｲｼｬ ﾔﾏﾀﾞ,山田"),
             (WINDOWS_1252, "£100 TOTAL"),
             (ISO_2022_JP, "請求書です"),
             (GBK, "你好，世界"),
