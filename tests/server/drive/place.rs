@@ -13,7 +13,7 @@ use crate::node::Node;
 const MANAGER: &str = "ana";
 
 /// The routes that take `root`.
-const ROOTED: [&str; 4] = ["/files/", "/links/", "/members/", "/account?"];
+const ROOTED: [&str; 5] = ["/files/", "/links/", "/members/", "/transfers/create", "/account?"];
 /// The exceptions among them, which concern no single drive.
 const UNROOTED: [&str; 2] = ["/files/office/types", "/members/suggest"];
 
