@@ -52,7 +52,7 @@ def test_every_command(drive_server, in_a_space, tmp_path):
     drive("uncomment", "/f/a.txt", "1")
     assert drive("comments", "/f/a.txt") == []
 
-    offer = drive("give", "/g", "--to", friend)["transfer"]
+    offer = drive("give", "/g", "--to", friend)["id"]
     assert has(offer, "transfers")
     assert drive("cancel", offer)["state"] == "cancelled"
     drive("mail")

@@ -197,6 +197,9 @@ def test_roles_in_googles_api(space, people):
     assert space.drive.tree() == before
     assert client_of(people["manager"]).revisions().update(fileId=id, revisionId=old, body={"keepForever": True}).execute()["keepForever"]
 
+    editor.files().update(fileId=id, media_body=text("by the editor", in_pieces=True)).execute()
+    assert space.drive.call("list_revisions", path="/f/a.txt")["entries"][0]["author"] == "api-editor"
+
     token = viewer.changes().getStartPageToken(driveId=space.id).execute()["startPageToken"]
     editor.files().delete(fileId=id).execute()
     of_viewer, of_editor = (follow(client, token, driveId=space.id)[0][id] for client in (viewer, editor))

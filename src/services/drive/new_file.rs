@@ -5,8 +5,8 @@ use futures::StreamExt;
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectHeaders};
 use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
-use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::{AutoRename, NewFile, PutFile, TreeChange, WriteMode};
+use onggi_cluster::metadata::tree::{MemberRole, TreePath};
 
 use crate::drive::actor::{Actor, RenameReason};
 use crate::drive::attributes::Attributes;
@@ -106,7 +106,9 @@ impl DriveService {
         change: impl Fn(TreePath, WriteMode, Option<AutoRename>) -> TreeChange,
     ) -> Result<EntryChanged> {
         let in_place = change(TreePath::new(), target.mode.clone(), None);
-        match self.change_from(actor, Some(revised), in_place).await {
+        // Only an owner can address an entry wherever it is in the tree.
+        let owner = self.as_owner_of_space(actor, MemberRole::Editor).await?;
+        match self.change_from(&owner, Some(revised), in_place).await {
             Err(Error::Refused(Refusal::NoSuchEntry)) => {
                 let rename = actor.auto_rename(&target.path, RenameReason::Numbered, false);
                 self.change_entry(actor, change(target.path.clone(), WriteMode::Add, rename)).await
