@@ -250,16 +250,17 @@ def test_a_crash_during_a_move_loses_nothing_and_shows_no_half_folder(server):
         assert (ana.own.tree(), ana.space.tree()) == ({}, before)
 
 
-def test_a_backup_during_a_move_has_the_whole_folder(server, tmp_path):
-    ana = Person(server)
-    fill_with_many_files(ana.own)
-    before = ana.own.tree()
-    with ThreadPoolExecutor(1) as pool:
-        moving = pool.submit(Place(ana.user).send, "move", "/many", ana.space, "/many")
-        wait_for_first_bytes(ana.space, moving)
-        backup(server, "create", tmp_path / "backups")
-        moving.result().raise_for_status()
+def test_a_backup_during_a_move_has_the_whole_folder(tmp_path):
     with ExitStack() as stack:
+        server = start(stack, tmp_path / "first")
+        ana = Person(server)
+        fill_with_many_files(ana.own)
+        before = ana.own.tree()
+        with ThreadPoolExecutor(1) as pool:
+            moving = pool.submit(Place(ana.user).send, "move", "/many", ana.space, "/many")
+            wait_for_first_bytes(ana.space, moving)
+            backup(server, "create", tmp_path / "backups")
+            moving.result().raise_for_status()
         restored = successor(stack, tmp_path / "restored", server)
         backup(restored, "restore", tmp_path / "backups")
         user = sign_in(restored, ana.name)
