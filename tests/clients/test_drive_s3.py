@@ -218,7 +218,10 @@ def test_what_deletes_most_of_a_drive_is_held(drive_server, in_a_space):
     s3.put_object(Bucket=bucket, Key="goes on", Body=b"x")
     (held,) = owner.session.get(f"{user.url}/account", timeout=60).json()["held"]
     assert held["device"].endswith("S3")
-    assert owner.call("mass_delete/undo", device=held["device"]) == {"entries": 1001, "has_more": False}
+    undone = []
+    while not undone or undone[-1]["has_more"]:
+        undone.append(owner.call("mass_delete/undo", device=held["device"]))
+    assert sum(step["entries"] for step in undone) == 1001
     assert sum(kind != "folder" for kind in owner.tree().values()) == 1201
     s3.delete_object(Bucket=bucket, Key=names[-1])
 

@@ -217,9 +217,8 @@ def test_mail_and_workbooks_are_read_as_they_are_shown(server, in_a_space):
         assert mia.finds(written) == [f"/{codec}"]
 
 
-def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path, in_a_space):
-    ned = Person(server, "ned", in_a_space=in_a_space)
-    ola = Person(server, f"ola-{ned.user.name}")
+def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path):
+    ned, ola = Person(server, "ned"), Person(server, "ola")
     # Few words, which are quick to index.
     row = b"jar," + b" " * 1019 + b"\n"
     ned.put("/large.csv", b"first\n" + row * (3 << 10) + "letzte Größe".encode("latin-1"))
@@ -228,8 +227,8 @@ def test_a_large_file_is_read_to_its_end_or_named(server, tmp_path, in_a_space):
     assert [[hit["entry"]["path"] for hit in page[name]] for name in ["hits", "partly_searched"]] == [["/large.csv"], ["/huge.csv"]]
     until(lambda: ned.page("grosse")["hits"][0]["context"] == "letzte Größe")
     assert ned.page("first")["partly_searched"] == []
-    assert "/huge.csv was not searched to its end" in run_search(server, ned.user.name, tmp_path, "letzte").stderr
-    assert ned.post("/members/set", path="/large.csv", user=ola.user.name).ok
+    assert "/huge.csv was not searched to its end" in run_search(server, "ned", tmp_path, "letzte").stderr
+    assert ned.post("/members/set", path="/large.csv", user="ola").ok
     assert ola.page("glaze")["partly_searched"] == [], "it tells nothing of files that are not shared"
 
 

@@ -11,7 +11,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 import pytest
 import requests
@@ -220,7 +220,8 @@ def test_davfs2(dav):
         shutil.copy(dav.user.ca_file, folder / "ca.pem")
         (folder / "ca.pem").chmod(0o644)
         (folder / "conf").write_text(f"trust_ca_cert {folder / 'ca.pem'}\ncache_dir {cache}\ndelay_upload 0\nbuf_size 256\n")
-        command = ["mount", "-t", "davfs", "-o", f"conf={folder / 'conf'},username={dav.user.name}", dav.url, mounted]
+        # It encodes the path itself.
+        command = ["mount", "-t", "davfs", "-o", f"conf={folder / 'conf'},username={dav.user.name}", unquote(dav.url), mounted]
         subprocess.run(command, input=f"{dav.password}\n", text=True, timeout=120, check=True)
         try:
             work_in(dav, mounted)

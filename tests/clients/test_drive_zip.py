@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import requests
 
-from drive_user import sign_up_in
+from drive_user import sign_up, sign_up_in
 from payload import KIB, MIB, describe_tree, payload
 
 # Around 64 KiB, which are sent together, the size that is stored inline in a record, and the size of a chunk.
@@ -28,12 +28,15 @@ ENTRIES_MAX = 100_000
 
 @pytest.fixture(scope="module")
 def user(drive_server, in_a_space):
-    """A separate user, because these tests create many folders."""
     return sign_up_in(in_a_space, Path(os.environ["ONGGI_BIN"]), drive_server, "zoe", "editor")
 
 
 @pytest.fixture
 def ask(user):
+    return asking_as(user)
+
+
+def asking_as(user):
     def ask_drive(operation, document, **request):
         address = user.address(f"/files/{operation}")
         return requests.post(address, json=document, headers=user.headers, verify=str(user.ca_file), timeout=300, **request)
@@ -110,8 +113,9 @@ def test_no_name_leads_out_of_an_archive(put, name):
     assert put(f"/hostile/{name}", b"x").status_code == 422
 
 
-def test_more_entries_than_sixteen_bits_count(ask, tmp_path):
+def test_more_entries_than_sixteen_bits_count(drive_server, tmp_path):
     """Creates the entries by copying folders: first in tens, then 1,111 entries at a time."""
+    ask = asking_as(sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "zeno"))
     for number in range(10):
         ask("create_folder", {"path": f"/many/0/{number}"}).raise_for_status()
     copies = [(f"/many/{power}", f"/many/{power + 1}/{number}") for power in range(2) for number in range(10)]
