@@ -74,6 +74,6 @@ test('the password is changed, and the person signs in with it and a mail addres
   await ana.signOut()
   await ana.enter({ name: 'ana@bücher.example', password })
   await ana.opensSetting('Mail')
-  await ana.page.getByText('Your address is ana@xn--bcher-kva.example.').waitFor()
+  await ana.page.getByText('Your address is ana@bücher.example.').waitFor()
   ana.isContent()
 })

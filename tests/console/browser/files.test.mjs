@@ -168,7 +168,7 @@ test('the trash sorts, says how long it keeps things, and acts on several at onc
     await post('/files/delete', { path: `/${name}` })
   }
   await page.goto(`${node.web}/trash`)
-  assert.match(await ana.row('large.txt').innerText(), /30 days left\s*2 kB/)
+  assert.match(await ana.row('large.txt').textContent(), /30 days left\s*2 kB/)
   const first = page.locator('[aria-rowindex="2"] .label')
   assert.match(await first.textContent(), /^gone/)
   for (const name of [/^small/, /^large/]) {

@@ -55,7 +55,7 @@
   </button>
   {#if menu}<button type="button" tabindex="-1" class="menu" aria-haspopup="menu" aria-label={t('row_menu')} title={t('row_menu')} onclick={menu}><Icon name="more" size={18} /></button>{/if}
 </div>
-<div role="gridcell" class="modified" title={when}>{when}{#if place}<span class="place">{when && ' · '}{harmless(place)}</span>{/if}</div>
+<div role="gridcell" class="modified" title={when} data-place={place && `${when && ' · '}${harmless(place)}`}>{when}</div>
 <div role="gridcell" class="size">{size === null ? '' : bytes(size)}</div>
 
 <style>
@@ -188,16 +188,13 @@
   .size {
     text-align: end;
   }
-  .place {
-    display: none;
-  }
   /* The time and the place go below the name. */
   @media (max-width: 68rem) {
     small {
       display: none;
     }
-    .place {
-      display: inline;
+    .modified::after {
+      content: attr(data-place);
     }
     .modified {
       position: absolute;
@@ -205,7 +202,7 @@
       max-width: calc(100% - 9rem);
       font-size: 0.75rem;
     }
-    :global(.row:not(.tile):has(.modified:not(:empty))) :is(.label, .marks, .size) {
+    :global(.row:not(.tile):has(.modified:is(:not(:empty), [data-place]))) :is(.label, .marks, .size) {
       padding-block: 0 1.1rem;
     }
   }
