@@ -46,6 +46,10 @@ groups:
         expr: increase(onggi_chunks_unrepairable_total[10m]) > 0
         labels: { severity: page }
         annotations: { summary: "no disk has a good copy of data that an object references; the log of {{ $labels.instance }} names the objects" }
+      - alert: OnggiEventsFillDisk
+        expr: onggi_notifications_waiting_bytes > 2 ^ 20 and 10 * onggi_notifications_waiting_bytes > onggi_drive_free_bytes - 2 ^ 30
+        labels: { severity: page }
+        annotations: { summary: "undelivered events are filling a disk: `onggi admin notification-target list` says why" }
       - alert: OnggiDataUnreadable
         expr: onggi_volumes_away > 0
         for: 1m
@@ -167,10 +171,6 @@ groups:
         expr: min_over_time(onggi_notifications_waiting[15m]) > 10000
         labels: { severity: ticket }
         annotations: { summary: "events are piling up: `onggi admin notification-target list` says why" }
-      - alert: OnggiEventsFillDisk
-        expr: onggi_notifications_waiting_bytes > 2 ^ 20 and 10 * onggi_notifications_waiting_bytes > onggi_drive_free_bytes - 2 ^ 30
-        labels: { severity: page }
-        annotations: { summary: "undelivered events are filling a disk: `onggi admin notification-target list` says why" }
       - alert: OnggiEventsDropped
         expr: delta(onggi_notifications_dropped[1h]) > 0
         labels: { severity: ticket }
