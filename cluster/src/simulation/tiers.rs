@@ -253,15 +253,16 @@ impl TieredVersions {
         Ok(())
     }
 
-    /// Reads every version through every node, empties the tier, and reads them again while the remote is down. Call
-    /// this when the cluster has converged.
+    /// Fills the tier, reads every version through every node, empties the tier, and reads them again while the remote
+    /// is down. Call this when the cluster has converged.
     pub async fn check(mut self) {
-        if self.location.is_none() {
-            return;
-        }
-        self.read_all().await;
+        let Some(location) = self.location else { return };
         let world = self.world.clone();
         let (_, up) = world.up().swap_remove(0);
+        // The operator may have drained the tier last, and then no version has had to reach it.
+        self.change_tier(&up, TierChange::SetTier { class: CLASS, location }).await.expect("sets");
+        invariants::converge(&world).await;
+        self.read_all().await;
         self.change_tier(&up, TierChange::DrainTier { class: CLASS }).await.expect("drains");
         failing_disks::until(&world, "the remote is empty", || world.remote().objects_without_marks().is_empty()).await;
         invariants::converge(&world).await;
