@@ -137,6 +137,24 @@ def test_a_public_key_signs_in_by_mail_address(door, tmp_path):
     assert signs_in(Login(door, "mailed@example.com", key_file=tmp_path / "key"))
 
 
+def namesakes(door, holder):
+    """Returns two people: the name of the first is the address of the second."""
+    text = f"{holder}@example.com"
+    (first, _), (second, _) = person(door, text), person(door, holder)
+    admin(door, "mail", "address", holder, text)
+    return text, first, second
+
+
+def test_a_copied_public_key_does_not_lead_its_owner_into_another_drive(door, tmp_path):
+    text, former, pat = namesakes(door, "pat")
+    key, by_address = new_key(tmp_path / "key"), Login(door, text, key_file=tmp_path / "key")
+    account(pat, "POST", "ssh_keys", key=key).raise_for_status()
+    assert signs_in(by_address)
+    account(former, "POST", "ssh_keys", key=key).raise_for_status()
+    assert not signs_in(by_address)
+    assert signs_in(replace(by_address, user="pat"))
+
+
 def test_a_rename_by_copy_keeps_the_storage_class_and_the_encryption(door):
     s3 = door.server.endpoint.boto3()
     s3.create_bucket(Bucket="copied")

@@ -192,17 +192,20 @@ impl AccountService {
         checked.map(drop)
     }
 
+    /// Finds the user who has this name or address, and this key. Anybody can add a copy of another's public key, so a
+    /// key that two such users have finds neither. Otherwise its owner could be led into the wrong drive.
     async fn find_ssh_key(&self, name: &str, fingerprint: TokenHash) -> Result<Option<(UserId, GrantRecord)>> {
         let accounts = [self.account_by_name(name).await?, self.account_by_address(name).await?];
+        let mut found = Vec::new();
         for account in accounts.into_iter().flatten() {
             let grant = self.grant(account.user.id, grant_id(&fingerprint)).await?.filter(|grant| {
                 is_ssh_key(grant) && grant.token == fingerprint && account.is_grant_valid(grant, self.latest_time())
             });
             if let Some(grant) = grant {
-                return Ok(Some((account.user.id, grant)));
+                found.push((account.user.id, grant));
             }
         }
-        Ok(None)
+        Ok(if found.len() == 1 { found.pop() } else { None })
     }
 }
 
