@@ -155,6 +155,19 @@ def test_a_copied_public_key_does_not_lead_its_owner_into_another_drive(door, tm
     assert signs_in(replace(by_address, user="pat"))
 
 
+def test_a_sign_in_by_address_is_not_audited_as_that_of_another_user(door, tmp_path):
+    text, _, kim = namesakes(door, "kim")
+    account(kim, "POST", "ssh_keys", key=new_key(tmp_path / "key")).raise_for_status()
+    assert signs_in(Login(door, text, kim.password)) and signs_in(Login(door, text, key_file=tmp_path / "key"))
+
+    def sign_ins():
+        entries = [entry for user in ("kim", text) for entry in audited(door, event="signed in", user=user)]
+        return [entry["user"] for entry in entries if entry["action"].startswith("SFTP")]
+
+    wait_until("both are audited", lambda: len(sign_ins()) == 2)
+    assert sign_ins() == ["kim", "kim"]
+
+
 def test_a_rename_by_copy_keeps_the_storage_class_and_the_encryption(door):
     s3 = door.server.endpoint.boto3()
     s3.create_bucket(Bucket="copied")

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Instant;
 
 use onggi_cluster::id::{GrantId, UserId};
-use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TokenHash};
+use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TokenHash, UserRecord};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_formats::reason::Reason;
@@ -131,12 +131,13 @@ impl AccountService {
     ) -> Result<SshLogin> {
         if Token::parse(password.expose()).is_some_and(|token| token.kind == TokenKind::AppPassword) {
             let caller = self.caller(Proof::Basic { user: name, password: password.expose() }, address).await;
+            let audited = caller.as_ref().map_or(name, |caller| caller.principal.name.as_str()).to_owned();
             let login = caller.map(|caller| SshLogin::Person {
                 user: caller.principal.user,
                 grant: caller.grant,
                 device: caller.device,
             });
-            return audit_sign_in(name, address, "SFTP with app password", login);
+            return audit_sign_in(&audited, address, "SFTP with app password", login);
         }
         let login = SshLogin::Key(KeyPair { access_key: name.to_owned(), secret: password });
         let checked = self.check_key_attempt(identity, name, &login, address).await;
@@ -145,12 +146,14 @@ impl AccountService {
 
     /// Signs in with a public key, whose signature the caller has verified.
     pub async fn ssh_sign_in_with_key(&self, name: &str, fingerprint: TokenHash, address: IpAddr) -> Result<SshLogin> {
-        let login = self.find_ssh_key(name, fingerprint).await?.map(|(user, grant)| {
-            self.record_use(user, &grant, self.latest_time());
-            SshLogin::Person { user, grant: grant.grant, device: grant.name }
+        let found = self.find_ssh_key(name, fingerprint).await?;
+        let audited = found.as_ref().map_or(name, |(user, _)| user.name.as_str()).to_owned();
+        let login = found.map(|(user, grant)| {
+            self.record_use(user.id, &grant, self.latest_time());
+            SshLogin::Person { user: user.id, grant: grant.grant, device: grant.name }
         });
         let login = self.count_invalid_token(login.ok_or(AccountError::InvalidToken), address);
-        audit_sign_in(name, address, "SFTP with public key", login)
+        audit_sign_in(&audited, address, "SFTP with public key", login)
     }
 
     /// Returns the principal for one request of a connection, if its credential is still valid.
@@ -194,7 +197,7 @@ impl AccountService {
 
     /// Finds the user who has this name or address, and this key. Anybody can add a copy of another's public key, so a
     /// key that two such users have finds neither. Otherwise its owner could be led into the wrong drive.
-    async fn find_ssh_key(&self, name: &str, fingerprint: TokenHash) -> Result<Option<(UserId, GrantRecord)>> {
+    async fn find_ssh_key(&self, name: &str, fingerprint: TokenHash) -> Result<Option<(UserRecord, GrantRecord)>> {
         let accounts = [self.account_by_name(name).await?, self.account_by_address(name).await?];
         let mut found = Vec::new();
         for account in accounts.into_iter().flatten() {
@@ -202,13 +205,15 @@ impl AccountService {
                 is_ssh_key(grant) && grant.token == fingerprint && account.is_grant_valid(grant, self.latest_time())
             });
             if let Some(grant) = grant {
-                found.push((account.user.id, grant));
+                found.push((account.user, grant));
             }
         }
         Ok(if found.len() == 1 { found.pop() } else { None })
     }
 }
 
+/// `name` is that of the user who has signed in, because a typed address may be another user's name. After a refusal, it
+/// is the typed text.
 fn audit_sign_in(name: &str, address: IpAddr, action: &'static str, login: Result<SshLogin>) -> Result<SshLogin> {
     let name = sanitize_name(name);
     let user = name.escape_debug();
