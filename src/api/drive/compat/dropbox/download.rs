@@ -94,11 +94,19 @@ pub struct TemporaryLinkArgument {
 
 #[derive(Deserialize, Serialize)]
 struct Link {
-    user: u64,
-    space: Option<u64>,
+    user: Maker,
     entry: u64,
     rev: u64,
     expires: u64,
+}
+
+/// The user who made a link. Machines of format level 3 must be unable to read a member: they would ignore the space,
+/// and serve the entry of the same number from the user's own drive.
+#[derive(Deserialize, Serialize)]
+#[serde(untagged)]
+enum Maker {
+    Owner(u64),
+    Member { user: u64, space: u64 },
 }
 
 pub async fn get_temporary_link(
@@ -109,11 +117,13 @@ pub async fn get_temporary_link(
 ) -> Result<Json<Value>> {
     let (at, rev) = parse_read_target(&actor, &arguments.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
-    let user = actor.user().0;
-    let space = space_of(&actor).map(|space| space.0);
+    let user = match space_of(&actor) {
+        Some(space) => Maker::Member { user: actor.user().0, space: space.0 },
+        None => Maker::Owner(actor.user().0),
+    };
     let entry = file.entry.record.id.0;
     let expires = api.accounts().latest_time().after(LINK_LIFETIME) / 1000;
-    let link = Link { user, space, entry, rev: file.revision.rev, expires };
+    let link = Link { user, entry, rev: file.revision.rev, expires };
     let sealed = api.temporary_links().seal(&serde_json::to_vec(&link).unwrap_or_default());
     let mut metadata = route_error::revision_metadata(&actor, &file.entry, &file.revision);
     if let Some(fields) = metadata.as_object_mut() {
@@ -132,10 +142,34 @@ pub async fn send(
     let opened = api.temporary_links().open(&sealed).and_then(|bytes| serde_json::from_slice::<Link>(&bytes).ok());
     let now = api.accounts().latest_time();
     let link = opened.filter(|link| now.is_within(link.expires * 1000, LINK_LIFETIME)).ok_or_else(gone)?;
-    let principal = api.accounts().principal(UserId(link.user), CredentialCheck::none()).await;
+    let (user, space) = match link.user {
+        Maker::Owner(user) => (user, None),
+        Maker::Member { user, space } => (user, Some(UserId(space))),
+    };
+    let principal = api.accounts().principal(UserId(user), CredentialCheck::none()).await;
     let principal = principal.map_err(AuthError)?.ok_or_else(gone)?;
     ticket::admit(Sender::VisitorOf(principal.user)).await?;
-    let actor = spaces::enter(&api, Actor::new(principal, String::new()), link.space.map(UserId)).await?;
+    let actor = spaces::enter(&api, Actor::new(principal, String::new()), space).await?;
     let file = api.drive().file(&actor, At::Entry(EntryId(link.entry)), Some(link.rev)).await?;
     Ok(crate::operations::download::file_response(api.drive(), &file, &headers).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::compat::dropbox::download::{Link, Maker};
+
+    #[test]
+    fn level_3_cannot_take_the_link_of_a_space_for_one_of_the_own_drive() {
+        let sealed = |user| serde_json::to_value(Link { user, entry: 2, rev: 3, expires: 4 }).unwrap();
+        let of_level_3 = json!({ "user": 1, "entry": 2, "rev": 3, "expires": 4 });
+        assert_eq!(sealed(Maker::Owner(1)), of_level_3);
+        assert!(matches!(serde_json::from_value::<Link>(of_level_3).unwrap().user, Maker::Owner(1)));
+
+        let in_space = sealed(Maker::Member { user: 1, space: 7 });
+        assert_eq!(in_space["user"].as_u64(), None);
+        let opened = serde_json::from_value::<Link>(in_space).unwrap();
+        assert!(matches!(opened.user, Maker::Member { user: 1, space: 7 }));
+    }
 }
