@@ -369,6 +369,29 @@ def test_no_client_makes_a_real_folder_of_shares(server, tmp_path):
     assert list(ana.own.tree()) == ["/Shared with me once", "/mine"]
 
 
+@pytest.mark.parametrize("moved", ["folder", "file"])
+def test_a_refused_move_does_not_stop_the_rest_of_a_sync(server, tmp_path, moved):
+    ana = Person(server)
+    ana.sign_in(tmp_path / "home")
+    history, _ = ana.own.fill("/plans/a")
+    local = tmp_path / "synced"
+    ana.sync(local)
+    reserved = local / "Shared with me"
+    if moved == "folder":
+        (local / "plans").rename(reserved)
+    else:
+        reserved.mkdir()
+        (local / "plans/a").rename(reserved / "a")
+    (local / "up").write_text("up")
+    ana.own.put("/down", b"down")
+    assert "reserved" in ana.run("sync", local, "--once", status=1)
+    assert (sorted(ana.own.tree()), ana.own.trash()) == (["/down", "/plans", "/plans/a", "/up"], {})
+    assert ((local / "down").read_text(), (local / "plans/a").exists()) == ("down", False)
+    reserved.rename(local / "free")
+    ana.sync(local)
+    assert ana.own.history("/free/a") == history
+
+
 @pytest.mark.parametrize("name", ["Shared with me", "\N{LATIN SMALL LETTER LONG S}hared WITH me (2)"], ids=["plain", "folded"])
 def test_no_other_protocol_makes_a_real_folder_of_shares(server, name):
     ana = Person(server)

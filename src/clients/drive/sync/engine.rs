@@ -17,7 +17,7 @@ use onggi_tasks::spawn_blocking;
 use super::disk::{Changed, Disk};
 use super::execute::OperationContext;
 use super::neighbours::{Neighbours, Origins, creates_entry};
-use super::plan::{Action, Operation, groups, plan};
+use super::plan::{Action, Operation, groups, plan, plan_beside_moves};
 use super::remote::RemoteTree;
 use super::saving::Round;
 use super::scan::scan;
@@ -171,11 +171,19 @@ impl Engine {
         Ok(outcome)
     }
 
-    /// Scans both sides and plans the operations that have not yet failed in this pass. An operation that a read-only
-    /// share would refuse is recorded as a problem without sending a request.
+    /// Scans both sides and plans the next operations.
     async fn plan_round(&mut self, outcome: &mut Outcome) -> Result<Round> {
         let is_busy = self.scan_both_sides().await?;
-        let mut operations = plan(&self.trees);
+        let mut operations = self.possible_operations(plan(&self.trees), outcome);
+        if operations.is_empty() {
+            operations = self.possible_operations(plan_beside_moves(&self.trees), outcome);
+        }
+        Ok(Round::new(&self.trees, operations, is_busy))
+    }
+
+    /// Leaves out the operations that must wait, or have failed in this pass. An operation that a read-only share would
+    /// refuse is recorded as a problem without sending a request.
+    fn possible_operations(&self, mut operations: Vec<Operation>, outcome: &mut Outcome) -> Vec<Operation> {
         let downloads_ignore_file = |operation: &Operation| {
             matches!(operation.action, Action::Download | Action::Resolve) && is_ignore_file(&operation.key)
         };
@@ -213,7 +221,7 @@ impl Engine {
             operations.retain(|planned| !is_below(&planned.key, SHARES_FOLDER));
         }
         operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
-        Ok(Round::new(&self.trees, operations, is_busy))
+        operations
     }
 
     /// Moves on the server what was moved here from another synced folder. Returns the number of entries it has handled.

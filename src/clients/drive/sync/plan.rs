@@ -89,6 +89,24 @@ pub fn plan(trees: &Trees) -> Vec<Operation> {
         // Moves are carried out first, because they change all other decisions.
         return moves;
     }
+    plan_entries(trees)
+}
+
+/// Returns what can be done although the planned moves have failed. Both ends of each move are left alone. Nothing is
+/// deleted, because an entry that seems to be gone may turn out to be moved once those moves are done.
+pub fn plan_beside_moves(trees: &Trees) -> Vec<Operation> {
+    if moves::plan(trees).is_empty() {
+        return Vec::new();
+    }
+    let ends = moves::both_ends(trees);
+    let is_moving = |key: &str| ends.contains(key) || ancestors(key).any(|folder| ends.contains(folder));
+    let mut operations = plan_entries(trees);
+    operations.retain(|operation| operation.stage() != Stage::Removals && !is_moving(&operation.key));
+    operations
+}
+
+/// Plans each entry as if nothing had been moved.
+fn plan_entries(trees: &Trees) -> Vec<Operation> {
     let mut operations: Vec<Operation> = Vec::new();
     // Folders that are deleted from the drive with everything below them.
     let mut gone: BTreeSet<String> = BTreeSet::new();

@@ -18,6 +18,12 @@ pub(super) fn plan(trees: &Trees) -> Vec<Operation> {
     remote_side.repeat_moves(trees, local_moves(trees), |to| Action::MoveRemote { to })
 }
 
+/// Returns the old and the new key of each entry that was moved on one side, and not yet on the other.
+pub(super) fn both_ends(trees: &Trees) -> BTreeSet<String> {
+    let all = remote_moves(trees).into_iter().chain(local_moves(trees));
+    all.flat_map(|moved| [key(&moved.to), moved.from]).collect()
+}
+
 struct Moved {
     from: String,
     /// The new path, as spelled on the side where the entry was moved.
