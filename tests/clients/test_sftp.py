@@ -326,6 +326,9 @@ def test_a_file_that_is_closed_before_its_announced_size_is_not_stored(place):
         for pieces in ([], [(0, data[:100])], [(0, data[: MIB // 2])], [(0, data[:100]), (MIB - 100, data[:100])]):
             with pytest.raises(OSError, match="announced size"):
                 upload(MIB, *pieces)
+        # Random data has a line feed in every 256 bytes, but it is no text whose line ends were converted.
+        with pytest.raises(OSError, match="announced size"):
+            upload(MIB, (0, data[:-1000]))
         assert read(sftp, "file") == data
         windows_text = "\ufeff".encode() + b"line\r\n" * 100
         upload(len(windows_text), (0, b"line\n" * 100))

@@ -41,6 +41,8 @@ pub struct Draft {
     pub announced_bytes: u64,
     /// The line feeds that were written, if a size was announced.
     lines: u64,
+    /// Whether a zero byte was written, if a size was announced. Such a file is not taken for a text.
+    is_binary: bool,
     pub modified_seconds: Option<u64>,
     /// The time that the upload was started with.
     sent_seconds: Option<u64>,
@@ -62,6 +64,7 @@ impl Draft {
             bytes: old_bytes,
             announced_bytes: 0,
             lines: 0,
+            is_binary: false,
             modified_seconds: None,
             sent_seconds: None,
             _memory: memory,
@@ -74,9 +77,10 @@ impl Draft {
     }
 
     /// Returns whether the client has written less than it announced. In text mode, WinSCP announces the size that the
-    /// file has before its line ends are converted, so each line may be one byte short.
+    /// file has before its line ends are converted, so each line of a text may be one byte short.
     pub fn is_incomplete(&self) -> bool {
-        self.written_bytes + self.lines + TEXT_MARK_BYTES < self.announced_bytes
+        let removed_bytes = if self.is_binary { 0 } else { self.lines + TEXT_MARK_BYTES };
+        self.written_bytes + removed_bytes < self.announced_bytes
     }
 
     pub fn write(&mut self, offset: u64, data: Bytes) -> Result<()> {
@@ -84,7 +88,8 @@ impl Draft {
             return Ok(());
         }
         self.written_bytes += data.len() as u64;
-        if self.written_bytes <= self.announced_bytes {
+        if self.written_bytes <= self.announced_bytes && !self.is_binary {
+            self.is_binary = data.contains(&0);
             self.lines += data.iter().filter(|byte| **byte == b'\n').count() as u64;
         }
         let end = offset.saturating_add(data.len() as u64);
