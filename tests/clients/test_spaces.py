@@ -284,8 +284,11 @@ def test_only_a_manager_brings_links_and_members_into_a_space(server, people):
         post(person, "/transfers/create", path=folder, user="depot").raise_for_status()
     for person in (ed, mia):
         wait_until("the transfer", lambda person=person: post(person, "/transfers/list").json()["transfers"][-1]["state"] == "done")
-    files = [at("depot", f"/of-{name}/a.txt") for name in ("ed", "mia")]
-    assert [person.status("GET", file) for person in (vic, eve) for file in files] == [200, 200, 404, 200]
+    givers = ("ed", "mia")
+    assert [vic.status("GET", at("depot", f"/of-{name}/a.txt")) for name in givers] == [200, 200]
+    # A share that moves along keeps its path under the giver's name.
+    assert [eve.status("GET", at(name, f"/of-{name}/a.txt")) for name in givers] == [404, 200]
+    assert eve.status("GET", at("depot", "/of-ed/a.txt")) == 404
     assert [visit(eve, link) for link in links] == [404, 200]
     assert [one["url"] for one in post(mia, "/links/list", root).json()["links"]] == [links[1]["url"]]
 
