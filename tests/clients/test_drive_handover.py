@@ -124,15 +124,15 @@ def test_the_sync_finds_a_subfolder_that_the_new_owner_has_renamed(server, tmp_p
 
 def test_the_sync_finds_its_share_after_the_giver_was_deleted(server, tmp_path):
     ana, ben, eve = (Person(server) for _ in range(3))
-    ana.own.put("/work/team/a", b"a")
-    ana.own.share("/work/team", eve, "editor")
+    ana.own.put("/projects/team/a", b"a")
+    ana.own.share("/projects/team", eve, "editor")
     eve.sign_in(tmp_path / "home")
     eve.sync(tmp_path / "local", "--in", f"{ana.name}/team")
-    give(ana.own, "/work", ben.own)
+    give(ana.own, "/projects", ben.own)
     delete(ana)
     (tmp_path / "local/new").write_text("new")
     assert eve.sync(tmp_path / "local", "--in", f"{ana.name}/team") == {"uploaded": 1}
-    assert ben.own.get("/work/team/new") == b"new"
+    assert ben.own.get("/projects/team/new") == b"new"
 
 
 def test_the_folders_and_shares_of_an_earlier_release_keep_their_paths(tmp_path):
