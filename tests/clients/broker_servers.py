@@ -233,9 +233,16 @@ require_certificate true
 
     def take(self, name):
         bodies, end = [], f"end {secrets.token_hex()}".encode()
-        client = paho.Client(paho.CallbackAPIVersion.VERSION2, name, clean_session=False)
+
+        def receive(client, _data, message):
+            # A message after the end stays with the broker, because its acknowledgement could be lost with the connection.
+            if end not in bodies:
+                bodies.append(message.payload)
+                client.ack(message.mid, message.qos)
+
+        client = paho.Client(paho.CallbackAPIVersion.VERSION2, name, clean_session=False, manual_ack=True)
         client.username_pw_set(USER, PASSWORD)
-        client.on_message = lambda _client, _data, message: bodies.append(message.payload)
+        client.on_message = receive
         client.connect(HOST, self.port)
         client.subscribe(name, qos=1)
         client.publish(name, end, qos=1)

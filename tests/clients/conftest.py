@@ -54,7 +54,7 @@ def server_fixture(name, tls):
 
 http_server = server_fixture("http_server", tls=False)
 https_server = server_fixture("https_server", tls=True)
-# The drive has a server of its own.
+# The drive has a server of its own. Test files share it when they run in one process, so each needs its own user names.
 drive_server = server_fixture("drive_server", tls=True)
 
 

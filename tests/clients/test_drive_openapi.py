@@ -154,7 +154,7 @@ def test_account(api, drive_server):
     others = [found for found in api.ask("get", "/account/sessions").json()["sessions"] if found["device"] == "old phone"]
     api.ask("delete", "/account/sessions/{id}", into={"id": others[0]["id"]})
 
-    other = sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "dora")
+    other = sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "carla-2")
     api.ask("post", "/account/password", token=other.token, json={"old": PASSWORD, "new": "another password of these tests"})
     api.covers("account")
 
