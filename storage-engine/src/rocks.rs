@@ -7,6 +7,7 @@
 //! All methods that are not async block. `get_async` looks in memory first, and leaves the async thread only to read
 //! from disk.
 
+mod background_threads;
 mod batch;
 mod block_cache;
 mod compactor;
@@ -47,6 +48,7 @@ use database as backend;
 use simulated as backend;
 
 use backend::{Changes, Database, Moment};
+use background_threads::BackgroundThreads;
 use block_cache::CacheShare;
 use compactor::Activity;
 use fault::fault;
@@ -107,6 +109,8 @@ struct RocksState {
     free_bytes_needed: u64,
     /// `None` for a database in memory.
     path: Option<PathBuf>,
+    /// `None` for a database in memory.
+    _threads: Option<BackgroundThreads>,
     /// Dropped after `database`, so the directory is not opened again before that is closed.
     _lock: Option<Arc<ProcessLock>>,
 }

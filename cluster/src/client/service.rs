@@ -138,7 +138,8 @@ impl MetadataService {
 
     fn group(&self, group: GroupId) -> Result<Arc<Group>> {
         let replica = self.routing.local_group(group).ok().filter(|replica| !replica.should_be_avoided());
-        replica.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this disk", group.0)))
+        let context = || format!("group {} is not open on this disk, or the disk is slow or has failed", group.0);
+        replica.ok_or_else(|| Error::new(ErrorKind::NotFound, context()))
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 
+use super::background_threads::BackgroundThreads;
 use super::block_cache::CacheShare;
 use super::compactor::Activity;
 use super::journal::{self, Contents, Journal};
@@ -55,6 +56,7 @@ impl Rocks {
         poison: Poison,
         lock: Option<Arc<ProcessLock>>,
     ) -> Result<Self> {
+        let threads = BackgroundThreads::reserve()?;
         wal_tail::truncate_damaged_logs(path)?;
         let contents = Contents::read(path).map_err(as_damage)?;
         // Without a write-ahead log there is no database yet.
@@ -97,6 +99,7 @@ impl Rocks {
             degraded,
             free_bytes_needed,
             path: Some(path.to_owned()),
+            _threads: Some(threads),
             _lock: lock,
         };
         let rocks = Self { inner: Arc::new(state) };

@@ -5,6 +5,7 @@ use rocksdb::{
     Options,
 };
 
+use super::background_threads::JOBS_PER_DATABASE;
 use super::{BlockCache, ColumnFamily};
 
 const MIB: usize = 1 << 20;
@@ -24,8 +25,6 @@ pub struct RocksOptions {
     pub write_buffer_bytes: usize,
     /// With larger write-ahead logs, the memtables are flushed, so that old logs can be deleted.
     pub wal_bytes_max: u64,
-    /// Threads that flush and compact.
-    pub background_jobs: i32,
     /// Table and blob files that are kept open. RocksDB takes 20 at least.
     pub open_files_max: usize,
     /// The database is on a hard disk. `StorageEngine::open` sets this.
@@ -44,7 +43,6 @@ impl Default for RocksOptions {
             write_buffer_bytes: 64 * MIB,
             // The log holds the payloads of small objects too, so it grows about as fast as the memtables do.
             wal_bytes_max: 256 * MIB as u64,
-            background_jobs: 2,
             open_files_max: 1024,
             is_rotational: false,
             journal_bytes: 0,
@@ -76,7 +74,7 @@ impl RocksOptions {
         options.set_paranoid_checks(true);
         options.set_max_total_wal_size(self.wal_bytes_max);
         options.set_db_write_buffer_size(self.write_buffer_bytes);
-        options.set_max_background_jobs(self.background_jobs);
+        options.set_max_background_jobs(JOBS_PER_DATABASE);
         // Writes back during a flush or compaction instead of all at its end, because a large sync delays the small
         // ones of the log.
         options.set_bytes_per_sync(MIB as u64);

@@ -56,6 +56,7 @@ impl Rocks {
                 has_journal: false,
                 free_bytes_needed: 0,
                 path: None,
+                _threads: None,
                 _lock: None,
             }),
         }
