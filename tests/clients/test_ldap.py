@@ -148,6 +148,15 @@ def test_the_page_for_apps_refuses_in_korean(tmp_path, stack, slapd):
     assert ">지금은 서버를 사용할 수 없습니다. 잠시 후 다시 시도하세요.<" in page("ana")
 
 
+def test_a_new_person_cannot_take_the_title_of_a_space(tmp_path, stack, slapd):
+    slapd.hire("billing")
+    company = Company(tmp_path, stack, slapd)
+    company.admin("space", "create", "first-name")
+    company.admin("space", "rename", "first-name", "Billing")
+    assert "somebody else has your name" in company.sign_in("billing").text
+    assert "billing" not in company.users()
+
+
 def test_groups_become_teams_before_anybody_signs_in(tmp_path, stack, slapd):
     slapd.group("team-kiln", slapd.hire("ana"))
     for name in ["staff", "team-not valid!"]:

@@ -218,6 +218,14 @@ def test_no_sign_in_undoes_what_an_operator_did(company):
     assert company.sign_in("dora")[1].status_code == 403
 
 
+def test_a_new_person_cannot_take_the_title_of_a_space(company):
+    administer(BINARY, company.server, "space", "create", "first-name")
+    administer(BINARY, company.server, "space", "rename", "first-name", "Billing")
+    company.provider.hire("billing")
+    assert company.sign_in("billing")[1].status_code == 403
+    assert "billing" not in administer(BINARY, company.server, "user", "list")
+
+
 def test_a_program_signs_in_through_the_provider(company):
     company.provider.hire("emil")
     browser, asked = company.browser(), {"response_type": "code", "client_id": "sync", "redirect_uri": PROGRAM, "state": "a&b"} | PKCE

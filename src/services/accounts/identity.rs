@@ -162,8 +162,7 @@ impl IdentityService {
 
     pub async fn create_user(&self, user: NewUser) -> Result<UserId> {
         let NewUser { name, admin, quota_bytes } = user;
-        let wanted = name.clone();
-        if self.metadata.read_system(move |view| user_name::is_taken_otherwise(view, &wanted)).await? {
+        if self.is_name_taken_otherwise(&name).await? {
             return Err(Error::Refused(Refusal::UserExists));
         }
         match self.commit(SystemChange::CreateUser { name, admin, quota_bytes }).await? {
@@ -172,11 +171,11 @@ impl IdentityService {
         }
     }
 
-    /// Returns whether another user has the same name in a different case. Two such users who are created concurrently
-    /// are not detected.
-    pub(super) async fn name_exists_in_other_case(&self, name: &str) -> Result<bool> {
+    /// Returns whether another user has this name in another spelling, or a space has it as its title. Two such names
+    /// that are given concurrently are not detected.
+    pub(super) async fn is_name_taken_otherwise(&self, name: &str) -> Result<bool> {
         let name = name.to_owned();
-        self.metadata.read_system(move |view| user_name::exists_in_other_spelling(view, &name)).await
+        self.metadata.read_system(move |view| user_name::is_taken_otherwise(view, &name)).await
     }
 
     pub async fn people(&self) -> Result<Vec<UserRecord>> {

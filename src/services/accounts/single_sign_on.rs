@@ -317,7 +317,7 @@ impl SingleSignOn {
             None => {
                 let name = new_name(claims, &config.user_claim)?;
                 // To the provider, another spelling may be another person, who must not adopt the user.
-                if self.identity.name_exists_in_other_case(&name).await? {
+                if self.identity.is_name_taken_otherwise(&name).await? {
                     return Err(SignOnError::name_taken(&name));
                 }
                 name

@@ -31,7 +31,7 @@ pub(crate) fn find_space(view: &dyn MetadataView, typed: &str) -> onggi_cluster:
 }
 
 /// Returns whether a new user of this name would differ from another one only in spelling.
-pub(crate) fn exists_in_other_spelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
+fn exists_in_other_spelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
     let wanted = key(name);
     Ok(query::user_by_name(view, name)?.is_none() && query::users(view)?.iter().any(|user| key(&user.name) == wanted))
 }

@@ -221,7 +221,7 @@ impl AccountService {
         self.metadata.require_level(Level(3)).await?;
         let typed = name.to_owned();
         let read = self.metadata.read_system(move |view| {
-            Ok((user_name::find(view, &typed)?, user_name::exists_in_other_spelling(view, &typed)?))
+            Ok((user_name::find(view, &typed)?, user_name::is_taken_otherwise(view, &typed)?))
         });
         let user = match read.await? {
             (Some(user), _) => user,
