@@ -5,7 +5,7 @@ use std::path::Path;
 
 use onggi_cluster::id::{BucketId, RequestId, UserId};
 use onggi_cluster::metadata::bucket_range::message::{Message, MessageRecord};
-use onggi_cluster::metadata::bucket_range::{Edge, Forward, Goal, RangeChange, RangeMove};
+use onggi_cluster::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeChange, RangeMove};
 use onggi_cluster::metadata::key::table::Delete;
 use onggi_cluster::metadata::key::{BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey};
 use onggi_cluster::metadata::object::command::{DeleteObject, VersionSelector, WriteCondition};
@@ -155,7 +155,12 @@ async fn step(store: &Store, home: BucketSpace, epoch: u64, target: BucketId, bo
     store
         .commit(
             home.owner,
-            OwnerChange::ChangeRange(RangeChange::StepMove { home: home.bucket, range_move, delivered: None }),
+            OwnerChange::ChangeRange(RangeChange::StepMove {
+                home: home.bucket,
+                range_move,
+                delivered: None,
+                limit: ParcelLimit::FIRST,
+            }),
         )
         .await
 }

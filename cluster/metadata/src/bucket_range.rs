@@ -187,14 +187,33 @@ pub enum Goal {
 pub struct Moving {
     pub phase: Phase,
     pub moved_entries: u64,
-    /// How many names the next parcel is first tried with.
-    pub names_per_parcel: u32,
+    /// How much of a parcel's limit each name of the last parcel took. The next parcel is first tried with as many names as
+    /// that suggests.
+    pub bytes_per_name: u32,
     /// The number of the last message to the target.
     pub last_message: u64,
-    /// The usual limit of the rows in a parcel.
-    pub rows_per_parcel: u32,
     /// Set while the source has a partial name.
     pub remainder: Option<Remainder>,
+}
+
+/// How large a parcel may be, unless it has a single version or upload, or the events of one name. The machine that drives
+/// a move chooses it, because `apply` cannot know how fast the disks are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct ParcelLimit {
+    pub rows: u32,
+    pub bytes: u32,
+}
+
+impl ParcelLimit {
+    /// The limit while nothing is known about the disks.
+    pub const FIRST: Self = Self::with_bytes(256 << 10);
+
+    /// Applying a row takes at least as long as applying this many bytes.
+    const ROW_BYTES: u32 = 128;
+
+    pub const fn with_bytes(bytes: u32) -> Self {
+        Self { rows: bytes / Self::ROW_BYTES, bytes }
+    }
 }
 
 /// The rows of a partial name that its source has not sent yet.
@@ -232,7 +251,7 @@ pub enum RangeChange {
     /// Makes the next step of a move at its source. Refused with `RangeBusy` if it has to wait. It first acknowledges the
     /// messages to the target through the number `delivered`, which saves a log entry for each parcel.
     #[tag(1)]
-    StepMove { home: BucketId, range_move: RangeMove, delivered: Option<u64> },
+    StepMove { home: BucketId, range_move: RangeMove, delivered: Option<u64>, limit: ParcelLimit },
     /// Lets a move give up no further name. It still needs its last steps.
     #[tag(2)]
     StopMove { home: BucketId, source: BucketId, epoch: u64 },

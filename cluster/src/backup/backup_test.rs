@@ -9,7 +9,7 @@ use crate::data::testing::test_nodes;
 use crate::id::{RequestId, VersionId};
 use crate::metadata::bucket::{BucketSetting, Versioning};
 use crate::metadata::bucket_range::message::LinkRecord;
-use crate::metadata::bucket_range::{Edge, Forward, Goal, RangeMove, query};
+use crate::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeMove, query};
 use crate::metadata::key::{Key, OwnerTableKey};
 use crate::metadata::object::command::{PutObject, VersionSelector};
 use crate::metadata::object::{self, VersionKind};
@@ -215,7 +215,7 @@ async fn a_restore_finishes_a_name_that_was_moving_in_several_parcels() {
     // The map lacks this merge, so the job of key ranges does not continue it. One parcel arrives, and one is sent.
     let epoch = metadata.range_map(home).await.unwrap().unwrap().epoch + 1;
     let range_move = RangeMove { epoch, source: upper.bucket, target: home.bucket, edge: Edge::Lower, goal: Goal::All };
-    let step = RangeChange::StepMove { home: home.bucket, range_move, delivered: None };
+    let step = RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST };
     for _ in 0..2 {
         metadata.deliver_messages(upper.owner, home.owner).await.unwrap();
         let stepped = metadata.commit_range(upper.owner, step.clone()).await.unwrap();

@@ -16,7 +16,9 @@ use crate::id::{BucketId, OwnerKey, UserId};
 use crate::metadata::backup::StoredRow;
 use crate::metadata::bucket;
 use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
-use crate::metadata::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeChange, RangeMove, SettingsCopy, query};
+use crate::metadata::bucket_range::{
+    BucketRange, Edge, Goal, NameRange, ParcelLimit, RangeChange, RangeMove, SettingsCopy, query,
+};
 use crate::metadata::key::{BucketSpace, SystemSpace};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
@@ -125,7 +127,7 @@ impl Backups {
             .await?;
         // A move that is stopped continues from the record of its source, so this target, edge and goal do not matter.
         let range_move = RangeMove { epoch, source, target: source, edge: Edge::Upper, goal: Goal::All };
-        Ok(RangeChange::StepMove { home: home.bucket, range_move, delivered: None })
+        Ok(RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST })
     }
 
     /// Delivers the waiting messages, and those that they cause. Returns whether the user ever had a message.

@@ -9,6 +9,7 @@ mod leftovers;
 mod listing;
 mod map_cache;
 mod moves;
+mod pace;
 mod quota;
 mod reconciliation;
 mod removal;

@@ -29,8 +29,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
     }
     match change {
         RangeChange::Repair { round, repair } => recovery::repair(draft, owner, *round, repair),
-        RangeChange::StepMove { home, range_move, delivered } => {
-            handover::step(draft, owner, *home, range_move, *delivered)
+        RangeChange::StepMove { home, range_move, delivered, limit } => {
+            handover::step(draft, owner, *home, range_move, *delivered, *limit)
         }
         RangeChange::StopMove { home, source, epoch } => handover::stop(draft, space(source), *home, *epoch),
         RangeChange::CheckSpace => Ok(Outcome::Done),

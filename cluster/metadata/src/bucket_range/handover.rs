@@ -12,7 +12,8 @@ use crate::bucket::draft::BucketDraft;
 use crate::bucket_range::message::{self, Message};
 use crate::bucket_range::parcel::{self, MovedRow, Parcel, Size};
 use crate::bucket_range::{
-    BucketRange, Edge, Goal, Moving, NameRange, Phase, RangeMove, Refill, Remainder, SettingsCopy, partial, query,
+    BucketRange, Edge, Goal, Moving, NameRange, ParcelLimit, Phase, RangeMove, Refill, Remainder, SettingsCopy,
+    partial, query,
 };
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
@@ -20,14 +21,12 @@ use crate::key::{self, BucketKey, BucketSpace, Key};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication;
 
-/// The usual limit of a parcel. Other commands of both groups wait while it is applied.
-const PARCEL_MAX: Size = Size { rows: 2_000, bytes: 256 << 10 };
 /// The limit of what must go into one parcel: a version or an upload with its parts, or the events of a name. It has room
 /// for 10,000 parts, and fits into a peer's frame.
 pub(super) const UNDIVIDED_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
 
-const NAMES_FIRST: u32 = 256;
-const NAMES_MAX: u32 = 2_000;
+/// What a name is expected to take in the first parcel of a move.
+const FIRST_BYTES_PER_NAME: u32 = 1024;
 
 pub(super) fn step(
     draft: &mut Draft<'_>,
@@ -35,7 +34,12 @@ pub(super) fn step(
     home: BucketId,
     range_move: &RangeMove,
     delivered: Option<u64>,
+    limit: ParcelLimit,
 ) -> Decision<Outcome> {
+    let limit = Size {
+        rows: UNDIVIDED_MAX.rows.min(limit.rows as usize),
+        bytes: UNDIVIDED_MAX.bytes.min(limit.bytes as usize),
+    };
     let mut bucket = BucketDraft::open_objects(draft, owner, range_move.source)?;
     let mut range = range_for_move(&bucket, home, range_move.epoch);
     if range.epoch != range_move.epoch {
@@ -53,7 +57,7 @@ pub(super) fn step(
     if let Phase::Indexing { from } = &moving.phase {
         moving.phase = indexed.fill(bucket.draft, from)?.map_or(Phase::Sending, |from| Phase::Indexing { from });
     }
-    if moving.phase == Phase::Sending && !send_parcel(&mut bucket, &mut range, &mut moving, range_move)? {
+    if moving.phase == Phase::Sending && !send_parcel(&mut bucket, &mut range, &mut moving, range_move, limit)? {
         moving.phase = Phase::Clearing { from: Bytes::new() };
     }
     range.moving = match &moving.phase {
@@ -95,9 +99,8 @@ fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> B
         range.moving = Some(Moving {
             phase: Phase::Indexing { from: Bytes::new() },
             moved_entries: 0,
-            names_per_parcel: NAMES_FIRST,
+            bytes_per_name: FIRST_BYTES_PER_NAME,
             last_message: 0,
-            rows_per_parcel: PARCEL_MAX.rows as u32,
             remainder: None,
         });
     }
@@ -110,6 +113,7 @@ fn send_parcel(
     range: &mut BucketRange,
     moving: &mut Moving,
     range_move: &RangeMove,
+    limit: Size,
 ) -> Decision<bool> {
     let space = bucket.space;
     let target = space.sibling(moving.remainder.as_ref().map_or(range_move.target, |remainder| remainder.target));
@@ -122,10 +126,10 @@ fn send_parcel(
     let mut is_stopped = false;
     let packed = if let Some((names, remainder)) = range.partial.take().zip(moving.remainder.take()) {
         is_stopped = remainder.is_stopped;
-        pack_partial(bucket, names, &remainder.from, parcel_limit(moving))?
+        pack_partial(bucket, names, &remainder.from, limit)?
     } else {
         let Some(held) = range.names.clone() else { return Ok(false) };
-        let Some(packed) = pack_edge(bucket, &held, moving, range_move)? else { return Ok(false) };
+        let Some(packed) = pack_edge(bucket, &held, moving, range_move, limit)? else { return Ok(false) };
         range.names = match (range_move.edge, &packed.names.to) {
             (Edge::Upper, _) => held.split_at(&packed.names.from).0,
             (Edge::Lower, Some(to)) => held.split_at(to).1,
@@ -178,10 +182,6 @@ struct Packed {
     next: Option<Bytes>,
 }
 
-fn parcel_limit(moving: &Moving) -> Size {
-    Size { rows: moving.rows_per_parcel as usize, ..PARCEL_MAX }
-}
-
 /// Packs as many names at the edge as fit into a parcel, or the first rows of a larger name.
 /// Returns `None` if not even one name can move.
 fn pack_edge(
@@ -189,10 +189,12 @@ fn pack_edge(
     held: &NameRange,
     moving: &mut Moving,
     range_move: &RangeMove,
+    limit: Size,
 ) -> Decision<Option<Packed>> {
     let RangeMove { edge, goal, .. } = range_move;
     let Some(window) = window(held, *edge, goal) else { return Ok(None) };
-    let mut count = moving.names_per_parcel as usize;
+    // A quarter is left for names that are larger than the last ones, because an attempt that fails is wasted.
+    let mut count = (limit.bytes * 3 / 4 / moving.bytes_per_name.max(ParcelLimit::ROW_BYTES) as usize).max(1);
     if let Goal::Entries(entries) = goal {
         count = count.min(usize::try_from(entries.saturating_sub(moving.moved_entries)).unwrap_or(usize::MAX));
     }
@@ -208,11 +210,9 @@ fn pack_edge(
         };
         let Some(names) = names else { return Ok(None) };
         if names != *held || *goal == Goal::All {
-            let limit = parcel_limit(moving);
             if let Some((packed, size)) = try_to_pack(bucket, names.clone(), limit)? {
-                let has_room = Size { rows: 2 * size.rows, bytes: 2 * size.bytes }.fits(limit);
-                let next = if has_room { 2 * count } else { count };
-                moving.names_per_parcel = u32::try_from(next).unwrap_or(NAMES_MAX).clamp(1, NAMES_MAX);
+                let bytes = size.bytes.max(size.rows * ParcelLimit::ROW_BYTES as usize);
+                moving.bytes_per_name = u32::try_from(bytes / count.max(1)).unwrap_or(u32::MAX);
                 return Ok(Some(packed));
             }
             if count == 1 && partial::can_move(bucket, &names)? {

@@ -9,7 +9,7 @@ use rows::{Name, Rows};
 
 use crate::bucket::{self, BucketSetting, Versioning};
 use crate::bucket_range::map::{MOVES_MAX, MapChange, RANGES_MAX};
-use crate::bucket_range::{Edge, Forward, Goal, NameRange, Phase, RangeChange, RangeMove, query};
+use crate::bucket_range::{Edge, Forward, Goal, NameRange, ParcelLimit, Phase, RangeChange, RangeMove, query};
 use crate::id::{BlobId, BucketId, RequestId, UserId};
 use crate::key::BucketSpace;
 use crate::object::Compression;
@@ -219,6 +219,49 @@ fn a_large_move_indexes_sends_and_cleans_up_in_several_steps() {
     let rows = Rows::check(&groups);
     assert_eq!((rows.by_name.len(), rows.events.len()), (4_500, 4_500));
     assert_eq!(rows.events[&Name::Main(name(2_250))].len(), 1 + steps);
+}
+
+#[test]
+fn parcels_fill_most_of_their_limit_and_never_exceed_it() {
+    let mut groups = Groups::new(false);
+    (0..600).for_each(|number| groups.put_inline(&format!("{number:03}"), 4 << 10));
+    let source = groups.home.owner;
+    let split = groups.begin_move(groups.home.bucket, Edge::Upper, at("001")).unwrap();
+    let target = groups.home.sibling(split.target).owner;
+    groups.step(&split);
+    for bytes in [256 << 10, 1 << 20, 128 << 10] {
+        groups.deliver_all();
+        let (key, step) = groups.step_of(&split, ParcelLimit::with_bytes(bytes));
+        groups.commit_range(key, step);
+        let (_, messages) = query::waiting_messages(groups.view(source), source, target).unwrap();
+        let sent = messages.iter().map(Bytes::len).sum::<usize>() as u32;
+        assert!((bytes / 3 * 2..=bytes).contains(&sent), "{sent} of {bytes}");
+    }
+}
+
+#[test]
+fn a_step_acknowledges_the_last_parcel_only_if_it_was_delivered() {
+    let mut groups = Groups::new(false);
+    (0..200).for_each(|number| groups.put_inline(&format!("{number:03}"), 4 << 10));
+    let before = Rows::check(&groups).by_name;
+    let source = groups.home.owner;
+    let split = groups.begin_move(groups.home.bucket, Edge::Upper, at("001")).unwrap();
+    let target = groups.home.sibling(split.target).owner;
+    let link = |groups: &Groups| query::link(groups.view(source), source, target).unwrap();
+    groups.step(&split);
+    let first = link(&groups);
+    assert_eq!((groups.step(&split), link(&groups)), (BUSY, first));
+
+    groups.commit_range(target, groups.delivery(source, target, usize::MAX));
+    let (key, step) = groups.step_of(&split, ParcelLimit::FIRST);
+    assert_eq!(groups.commit_range(key, step.clone()), Outcome::MoveStepped { more: true });
+    let second = link(&groups);
+    assert!(second.acknowledged == first.sent && second.has_waiting());
+    // A second driver repeats the step, which must not drop the parcel that is on its way.
+    assert_eq!((groups.commit_range(key, step), link(&groups)), (BUSY, second));
+    groups.deliver_all();
+    groups.run_move(&split);
+    assert!(Rows::check(&groups).by_name == before);
 }
 
 #[test]

@@ -9,7 +9,7 @@ pub mod loans;
 use crate::apply::request_ring::DecisionsRecord;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
-use crate::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeMove, handover};
+use crate::bucket_range::{BucketRange, Edge, Goal, NameRange, ParcelLimit, RangeMove, handover};
 use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, OwnerKey};
@@ -115,7 +115,7 @@ pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair:
             handover::stop(draft, BucketSpace::new(owner, source), home, epoch)?;
             // A move that is stopped continues from the record of its source, so this target, edge and goal do not matter.
             let stopped = RangeMove { epoch, source, target: source, edge: Edge::Upper, goal: Goal::All };
-            handover::step(draft, owner, home, &stopped, None)
+            handover::step(draft, owner, home, &stopped, None, ParcelLimit::FIRST)
         }
         Repair::Extend { home, bucket, epoch, names } => {
             let mut bucket = BucketDraft::open_objects(draft, owner, *bucket)?;
@@ -130,7 +130,7 @@ pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair:
             bucket.put_range(range);
             Ok(Outcome::Done)
         }
-        Repair::Move { home, range_move } => handover::step(draft, owner, *home, range_move, None),
+        Repair::Move { home, range_move } => handover::step(draft, owner, *home, range_move, None, ParcelLimit::FIRST),
         Repair::SetLoans(counts) => {
             counts.iter().try_for_each(|count| loans::set(draft, owner, count))?;
             Ok(Outcome::Done)

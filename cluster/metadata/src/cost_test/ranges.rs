@@ -3,7 +3,7 @@
 use super::*;
 use crate::bucket;
 use crate::bucket_range::recovery::{RecoveryChange, Repair, Stage};
-use crate::bucket_range::{BucketRange, Edge, Forward, Goal, RangeMove, SettingsCopy, query};
+use crate::bucket_range::{BucketRange, Edge, Forward, Goal, ParcelLimit, RangeMove, SettingsCopy, query};
 use crate::key::BucketSpace;
 use crate::object::command::WriteCondition;
 use crate::testing::put_object;
@@ -65,7 +65,12 @@ fn send_parcel(bed: &mut Bed, range_move: &RangeMove) {
     let source = home().sibling(range_move.source);
     let target = home().sibling(range_move.target);
     bed.flat((target, RangeChange::CheckSpace));
-    let step = RangeChange::StepMove { home: home().bucket, range_move: range_move.clone(), delivered: None };
+    let step = RangeChange::StepMove {
+        home: home().bucket,
+        range_move: range_move.clone(),
+        delivered: None,
+        limit: ParcelLimit::FIRST,
+    };
     let stepped = bed.flat((source, step));
     assert_eq!(stepped, Outcome::MoveStepped { more: false });
     deliver(bed, source, target);

@@ -7,6 +7,7 @@ use futures::future;
 use tokio::time::Instant;
 
 use crate::client::proposer::Attempts;
+use crate::client::ranges::pace::Pace;
 use crate::client::ranges::unexpected;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
@@ -64,8 +65,9 @@ impl MetadataClient {
         let target = home.sibling(range_move.target);
         let mut stalled_since = None;
         let mut is_stopped = false;
+        let mut pace = Pace::new();
         loop {
-            let stall = match self.step_move(home, range_move, is_stopped).await {
+            let stall = match self.step_move(home, range_move, is_stopped, &mut pace).await {
                 Ok(Outcome::MoveStepped { more: true }) => {
                     stalled_since = None;
                     continue;
@@ -96,7 +98,14 @@ impl MetadataClient {
         self.commit_range(home.sibling(range_move.source).owner, stop).await.map(drop)
     }
 
-    async fn step_move(&self, home: BucketSpace, range_move: &RangeMove, is_stopped: bool) -> Result<Outcome> {
+    async fn step_move(
+        &self,
+        home: BucketSpace,
+        range_move: &RangeMove,
+        is_stopped: bool,
+        pace: &mut Pace,
+    ) -> Result<Outcome> {
+        let started_at = Instant::now();
         let source = home.sibling(range_move.source).owner;
         let target = home.sibling(range_move.target).owner;
         let mut delivered = None;
@@ -111,8 +120,14 @@ impl MetadataClient {
                 self.skip_lost_numbers(source, target).await?;
             }
         }
-        let step = RangeChange::StepMove { home: home.bucket, range_move: range_move.clone(), delivered };
-        self.commit_range(source, step).await
+        let step =
+            RangeChange::StepMove { home: home.bucket, range_move: range_move.clone(), delivered, limit: pace.limit() };
+        let stepped = self.commit_range(source, step).await;
+        // A step that only indexes, or is refused, says nothing about the time of a parcel.
+        if delivered.is_some() {
+            pace.record(started_at.elapsed());
+        }
+        stepped
     }
 
     async fn has_partial_name(&self, range: BucketSpace) -> Result<bool> {

@@ -7,7 +7,7 @@ use super::client::versions_of;
 use super::model::{Case, Run, TARGET, settle_events, settle_row};
 use super::requests::{NAMES, PREFIXES};
 use super::rows::{Name, Unsent, plain_event};
-use crate::bucket_range::{Edge, Goal, Moving, Phase, RangeChange, RangeMove, query};
+use crate::bucket_range::{Edge, Goal, Moving, ParcelLimit, Phase, RangeChange, RangeMove, query};
 use crate::id::OwnerKey;
 use crate::key::BucketSpace;
 use crate::notification;
@@ -126,11 +126,13 @@ impl Run {
         if !self.dice.one_in(4) {
             self.deliver_link(source.owner, target.owner);
         }
+        let mut limit = ParcelLimit::FIRST;
         if !self.dice.one_in(3) {
             self.shrink_next_parcel(&range_move);
+            limit.rows = self.dice.pick(&[1, 2, 4, limit.rows]);
         }
         let before = self.divided.range(source);
-        let (key, step) = self.divided.step_of(&range_move);
+        let (key, step) = self.divided.step_of(&range_move, limit);
         let stepped = self.commit_repeatable(key, step);
         if let Some((before, after)) = before.zip(self.divided.range(source))
             && before.names != after.names
@@ -170,25 +172,18 @@ impl Run {
         self.divided.range(space).is_some_and(|range| range.partial.is_some())
     }
 
-    /// Lets the next parcel have only one or two names, as if the names before them had been large, and often few rows.
+    /// Lets the next parcel have only one or two names, as if the names before them had been large.
     fn shrink_next_parcel(&mut self, range_move: &RangeMove) {
         let source = self.divided.home.sibling(range_move.source);
         let Some(mut range) = self.divided.range(source) else { return };
         if range.epoch < range_move.epoch {
             let phase = Phase::Indexing { from: Bytes::new() };
             range.epoch = range_move.epoch;
-            range.moving = Some(Moving {
-                phase,
-                moved_entries: 0,
-                names_per_parcel: 0,
-                last_message: 0,
-                rows_per_parcel: 0,
-                remainder: None,
-            });
+            range.moving =
+                Some(Moving { phase, moved_entries: 0, bytes_per_name: 0, last_message: 0, remainder: None });
         }
         if let Some(moving) = &mut range.moving {
-            moving.names_per_parcel = self.dice.pick(&[1, 1, 2]);
-            moving.rows_per_parcel = self.dice.pick(&[1, 2, 4, 2_000]);
+            moving.bytes_per_name = ParcelLimit::FIRST.bytes / self.dice.pick(&[1, 1, 3]);
         }
         self.divided.overwrite_range(source, range);
     }

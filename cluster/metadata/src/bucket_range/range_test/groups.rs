@@ -10,7 +10,9 @@ use crate::apply::request_ring::DecisionsRecord;
 use crate::bucket::{self, BucketRecord, ClearBucket};
 use crate::bucket_range::map::{MapChange, RangeMapRecord};
 use crate::bucket_range::recovery::RecoveryChange;
-use crate::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeChange, RangeMove, SettingsCopy, query};
+use crate::bucket_range::{
+    BucketRange, Edge, Goal, NameRange, ParcelLimit, RangeChange, RangeMove, SettingsCopy, query,
+};
 use crate::command::{Change, Command, GroupChange};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId};
 use crate::key::{BucketSpace, GroupSpace, SystemSpace};
@@ -305,15 +307,15 @@ impl Groups {
         }
     }
 
-    pub(super) fn step_of(&self, range_move: &RangeMove) -> (OwnerKey, RangeChange) {
+    pub(super) fn step_of(&self, range_move: &RangeMove, limit: ParcelLimit) -> (OwnerKey, RangeChange) {
         let source = self.home.sibling(range_move.source).owner;
         let target = self.home.sibling(range_move.target).owner;
         let delivered = Some(query::link(self.view(target), target, source).unwrap().received);
-        (source, RangeChange::StepMove { home: self.home.bucket, range_move: range_move.clone(), delivered })
+        (source, RangeChange::StepMove { home: self.home.bucket, range_move: range_move.clone(), delivered, limit })
     }
 
     pub(super) fn step(&mut self, range_move: &RangeMove) -> Outcome {
-        let (key, step) = self.step_of(range_move);
+        let (key, step) = self.step_of(range_move, ParcelLimit::FIRST);
         self.commit_range(key, step)
     }
 

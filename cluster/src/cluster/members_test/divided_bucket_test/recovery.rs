@@ -7,7 +7,7 @@ use onggi_types::format::Level;
 use super::{FIRST, Nodes, SMALL, TestBucket, large, stop_all};
 use crate::id::{BucketId, GroupId, UserId};
 use crate::metadata::bucket_range::recovery::RecoveryState;
-use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove};
+use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove};
 use crate::metadata::outcome::Outcome;
 use crate::raft::StoredReplica;
 use crate::recovery::{self, Plan, Takeover};
@@ -50,7 +50,10 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let range_move = RangeMove { epoch: 1, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
     let metadata = bucket.cluster.metadata();
     let stepped = metadata
-        .commit_range(home.owner, RangeChange::StepMove { home: home.bucket, range_move, delivered: None })
+        .commit_range(
+            home.owner,
+            RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST },
+        )
         .await;
     assert_eq!(stepped.unwrap(), Outcome::MoveStepped { more: false });
     assert_eq!(metadata.range_map(home).await.unwrap(), None);
