@@ -15,6 +15,7 @@ mod heartbeats;
 mod linearizable;
 mod local_quorum;
 mod log;
+mod log_size;
 mod message;
 mod network;
 mod options;

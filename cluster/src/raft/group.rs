@@ -25,6 +25,7 @@ use super::floor::Floor;
 use super::group_keys::GroupKeys;
 use super::linearizable::{LogStart, ReadGate};
 use super::log::Log;
+use super::log_size::LogSize;
 use super::network::{Network, NetworkFactory};
 use super::options::RaftOptions;
 use super::placement_changes::{PlacementChanges, PlacementPart};
@@ -92,6 +93,7 @@ pub struct Group {
     pub(super) leader_committed: AtomicU64,
     pub(super) store: MetadataStore,
     pub(super) log_store: LogStore,
+    pub(super) log_size: Arc<LogSize>,
     pub(super) keys: Arc<GroupKeys>,
     /// The health of the disk, which is checked before each write. A write that hits a full disk would fail the disk,
     /// and with it every group on this node.
@@ -150,6 +152,7 @@ impl Group {
         let state_machine = state_machine.held_by(state_machine_use.clone().try_acquire_owned().ok());
         let log_store = options.log_store;
         let log = Log::new(id, log_store.clone(), gate.clone());
+        let log_size = log.size.clone();
         let factory = NetworkFactory { group: id, network: options.network.clone(), gate: gate.clone() };
         let raft = Raft::new(node.0, options.config, factory, log, state_machine)
             .await
@@ -177,6 +180,7 @@ impl Group {
             leader_committed: AtomicU64::new(0),
             store,
             log_store,
+            log_size,
             keys,
             health,
             work: WorkMeter::new(Instant::now()),

@@ -23,6 +23,7 @@ use crate::id::{GroupId, NodeId};
 use crate::raft::format::{self, LogIdRecord, VoteRecord};
 use crate::raft::group::Group;
 use crate::raft::linearizable::ReadGate;
+use crate::raft::log_size::LogSize;
 use crate::raft::options::{Entry, LogId, Payload, RaftOptions, TypeConfig, Vote};
 use crate::raft::snapshot::read_flushed;
 
@@ -38,11 +39,12 @@ pub struct Log {
     group: GroupId,
     store: LogStore,
     gate: Arc<ReadGate>,
+    pub(super) size: Arc<LogSize>,
 }
 
 impl Log {
     pub fn new(group: GroupId, store: LogStore, gate: Arc<ReadGate>) -> Self {
-        Self { group, store, gate }
+        Self { group, store, gate, size: Arc::default() }
     }
 
     /// Returns the first entries in the range, up to `bytes_max`, but at least one if there is any.
@@ -165,7 +167,9 @@ impl RaftLogStorage<TypeConfig> for Log {
             if let Payload::Membership(membership) = &entry.payload {
                 self.gate.membership_appended(entry.log_id.index, membership);
             }
-            encoded.push((entry.log_id.index, format::encode_entry(&entry)));
+            let bytes = format::encode_entry(&entry);
+            self.size.record_append(entry.log_id.index, bytes.len());
+            encoded.push((entry.log_id.index, bytes));
         }
         let done = move |done: engine::Result<()>| callback.io_completed(done.map_err(io::Error::other));
         self.store.append(self.group.0, encoded, done).await;
@@ -233,7 +237,8 @@ const PAIRS_PER_ENTRY: u64 = 4;
 #[derive(Clone, Copy, Debug)]
 struct LogEnds {
     purged: u64,
-    flushed: u64,
+    /// What a purge would remove.
+    purges_to: u64,
     last: u64,
     /// The key-value pairs of the largest snapshot that was sent.
     snapshot_pairs: u64,
@@ -243,15 +248,15 @@ impl LogEnds {
     /// Whether a purge would remove entries that a member needs, and the log is not too long yet. `matched` has the
     /// position of each member that is up.
     fn is_needed(&self, options: &RaftOptions, mut matched: impl Iterator<Item = u64>) -> bool {
-        let purges_to = self.flushed.saturating_sub(options.log_entries_kept);
         let entries_max = options.log_entries_max.saturating_add(self.snapshot_pairs / PAIRS_PER_ENTRY);
-        self.last - self.purged < entries_max && matched.any(|matched| matched < purges_to)
+        self.last - self.purged < entries_max && matched.any(|matched| matched < self.purges_to)
     }
 }
 
 impl Group {
     /// Purges the log up to the flushed position, if that removes enough entries and no member needs them.
     pub async fn purge_flushed(&self) -> Result<()> {
+        self.purge_large_entries().await?;
         let (applied, snapshot) = {
             let metrics = self.metrics.borrow_watched();
             (end(metrics.last_applied), end(metrics.snapshot))
@@ -262,15 +267,37 @@ impl Group {
             return Ok(());
         }
         let flushed = end(read_flushed(&self.store, &self.keys).await?.last_applied);
-        if flushed < purge_threshold || self.is_log_needed(flushed) {
+        if flushed < purge_threshold || self.is_log_needed(flushed.saturating_sub(self.options.log_entries_kept)) {
             return Ok(());
         }
         self.raft.trigger().snapshot().await.map_err(|fatal| self.internal("purge the log", fatal))
     }
 
+    /// Purges flushed entries that `log_entries_kept` would keep, if they take too much space.
+    async fn purge_large_entries(&self) -> Result<()> {
+        let Some(through) = self.log_size.last_excess_entry() else { return Ok(()) };
+        let (purged, snapshot, applied) = {
+            let metrics = self.metrics.borrow_watched();
+            (end(metrics.purged), end(metrics.snapshot), end(metrics.last_applied))
+        };
+        let is_kept = through >= purged && through + self.options.log_entries_kept >= applied;
+        if !is_kept || self.is_log_needed(through + 1) {
+            return Ok(());
+        }
+        let failed = |fatal| self.internal("purge the log", fatal);
+        if snapshot > purged {
+            self.raft.trigger().purge_log(through.min(snapshot - 1)).await.map_err(failed)?;
+        }
+        // openraft purges only what a snapshot covers, so the rest is left to the next call.
+        if through >= snapshot && end(read_flushed(&self.store, &self.keys).await?.last_applied) > snapshot {
+            self.raft.trigger().snapshot().await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
     /// Returns whether a member still needs entries that a purge would remove. Always false on followers, because only
     /// the leader sends entries.
-    fn is_log_needed(&self, flushed: u64) -> bool {
+    fn is_log_needed(&self, purges_to: u64) -> bool {
         let metrics = self.metrics.borrow_watched();
         let Some(members) = &metrics.replication else { return false };
         // A member that is silent for a second must not lose a transfer of minutes.
@@ -279,7 +306,7 @@ impl Group {
         let matched = members.iter().filter(|(node, _)| is_up(**node)).map(|(_, matched)| end(*matched));
         let last = metrics.last_log_index.map_or(0, |last| last + 1);
         let ends =
-            LogEnds { purged: end(metrics.purged), flushed, last, snapshot_pairs: self.network.sent.pairs(self.id) };
+            LogEnds { purged: end(metrics.purged), purges_to, last, snapshot_pairs: self.network.sent.pairs(self.id) };
         ends.is_needed(&self.options, matched) && self.health.status().free_bytes >= FREE_BYTES_MIN
     }
 }
@@ -295,24 +322,24 @@ mod tests {
 
     #[test]
     fn the_purge_waits_a_limited_time_for_lagging_members() {
-        let options = RaftOptions { log_entries_kept: 10, log_entries_max: 1000, ..RaftOptions::default() };
-        for (purged, flushed, last, members, expected) in [
-            (0, 500, 510, &[510, 505][..], false),
-            (0, 500, 510, &[510, 490], false),
-            (0, 500, 510, &[510, 489], true),
+        let options = RaftOptions { log_entries_max: 1000, ..RaftOptions::default() };
+        for (purged, purges_to, last, members, expected) in [
+            (0, 490, 510, &[510, 505][..], false),
+            (0, 490, 510, &[510, 490], false),
+            (0, 490, 510, &[510, 489], true),
             // A snapshot is being sent.
-            (400, 500, 510, &[510, 0], true),
-            (400, 1390, 1399, &[0], true),
-            (400, 1390, 1400, &[0], false),
-            (0, 5, 7, &[0], false),
+            (400, 490, 510, &[510, 0], true),
+            (400, 1380, 1399, &[0], true),
+            (400, 1380, 1400, &[0], false),
+            (0, 0, 7, &[0], false),
             // No other member is up, or the group has no other member.
-            (0, 500, 510, &[], false),
+            (0, 490, 510, &[], false),
         ] {
-            let ends = LogEnds { purged, flushed, last, snapshot_pairs: 0 };
+            let ends = LogEnds { purged, purges_to, last, snapshot_pairs: 0 };
             assert_eq!(ends.is_needed(&options, members.iter().copied()), expected, "{ends:?} {members:?}");
         }
         for (last, expected) in [(2399, true), (2400, false)] {
-            let ends = LogEnds { purged: 400, flushed: 2390, last, snapshot_pairs: 4000 };
+            let ends = LogEnds { purged: 400, purges_to: 2380, last, snapshot_pairs: 4000 };
             assert_eq!(ends.is_needed(&options, [0].into_iter()), expected, "a larger snapshot takes longer: {ends:?}");
         }
     }

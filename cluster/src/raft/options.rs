@@ -29,7 +29,7 @@ pub struct RaftOptions {
     /// How long a proposal waits for its commit while a majority is up.
     pub commit_limit: Duration,
     /// Entries kept in the log before the position of a snapshot, so that a follower that was briefly away catches up
-    /// from the log.
+    /// from the log. Fewer are kept if they are large (`log_size`).
     pub log_entries_kept: u64,
     /// Maximum number of entries kept for a member that is up but lacks them, for example because it is being sent a
     /// snapshot. A million entries of about 1 KB are what a group with 3,000 changes per second writes in five minutes.
