@@ -30,14 +30,13 @@ pub(crate) fn find_space(view: &dyn MetadataView, typed: &str) -> onggi_cluster:
     Ok(None)
 }
 
-/// Returns whether a new user of this name would differ from another one only in spelling.
-fn exists_in_other_spelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
-    let wanted = key(name);
-    Ok(query::user_by_name(view, name)?.is_none() && query::users(view)?.iter().any(|user| key(&user.name) == wanted))
-}
-
 /// Returns whether a name is taken in a way that the command which creates a user or a space cannot see: in another
 /// spelling, or as the title of a space.
 pub(crate) fn is_taken_otherwise(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
-    Ok(exists_in_other_spelling(view, name)? || find_space(view, name)?.is_some())
+    // The command itself decides about a person of exactly this name, whom a sign-in may adopt.
+    if let Some(user) = query::user_by_name(view, name)? {
+        return space::is_space(view, user.id);
+    }
+    let wanted = key(name);
+    Ok(query::users(view)?.iter().any(|user| key(&user.name) == wanted) || find_space(view, name)?.is_some())
 }
