@@ -1,8 +1,11 @@
-//! Gives each open database its own thread for flushes, and its own for compactions.
+//! Sizes RocksDB's two thread pools, which all databases of a process share, for the databases that are open.
 //!
-//! All databases of a process share RocksDB's two thread pools, which by default are only as large as one database needs.
-//! The disks of a machine would then flush one after the other, and a disk that hangs would stop the writes of all.
-//! Invariant: each pool has at least as many threads as there are open databases. Pools never shrink.
+//! By default each pool has one thread. The disks of a machine would then flush one after the other, and a disk that hangs
+//! would stop the writes of all. Pools never shrink.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use onggi_types::error::Result;
 use parking_lot::Mutex;
@@ -10,38 +13,50 @@ use rocksdb::Env;
 
 use super::fault::fault;
 
-/// With this `max_background_jobs`, a database runs at most one flush and one compaction at a time.
+/// With this `max_background_jobs`, a database runs at most one flush and one automatic compaction at a time.
 pub(super) const JOBS_PER_DATABASE: i32 = 2;
 
-static POOLS: Mutex<Pools> = Mutex::new(Pools { databases: 0, threads: 0 });
+/// One thread flushes. The other deletes obsolete files, for which RocksDB uses the same pool without a limit.
+const FLUSH_THREADS_PER_DATABASE: usize = 2;
+
+static POOLS: Mutex<Pools> = Mutex::new(Pools { devices: Vec::new(), flush_threads: 0, compaction_threads: 0 });
 
 struct Pools {
-    databases: i32,
-    /// The size of each pool.
-    threads: i32,
+    /// The device of each open database, if it is known.
+    devices: Vec<Option<u64>>,
+    flush_threads: usize,
+    compaction_threads: usize,
 }
 
 /// The share of one database in the pools, until it is dropped.
-pub(super) struct BackgroundThreads(());
+pub(super) struct BackgroundThreads {
+    device: Option<u64>,
+}
 
 impl BackgroundThreads {
-    pub fn reserve() -> Result<Self> {
+    /// Reserves threads for the database at `path`, which need not exist yet.
+    pub fn reserve(path: &Path) -> Result<Self> {
+        let device = path.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev());
         // This is the process's default environment, which every database uses.
         let mut env = Env::new().map_err(|error| fault("start the threads of rocksdb", error))?;
         let mut pools = POOLS.lock();
-        pools.databases += 1;
-        if pools.databases > pools.threads {
-            pools.threads = pools.databases;
-            env.set_high_priority_background_threads(pools.threads);
-            env.set_low_priority_background_threads(pools.threads);
-        }
-        Ok(Self(()))
+        pools.devices.push(device);
+        pools.flush_threads = pools.flush_threads.max(FLUSH_THREADS_PER_DATABASE * pools.devices.len());
+        // Databases on one file system share a thread, because its reserve of free space is meant for one compaction.
+        let file_systems = pools.devices.iter().collect::<BTreeSet<_>>().len();
+        pools.compaction_threads = pools.compaction_threads.max(file_systems);
+        env.set_high_priority_background_threads(i32::try_from(pools.flush_threads).unwrap_or(i32::MAX));
+        env.set_low_priority_background_threads(i32::try_from(pools.compaction_threads).unwrap_or(i32::MAX));
+        Ok(Self { device })
     }
 }
 
 impl Drop for BackgroundThreads {
     fn drop(&mut self) {
-        POOLS.lock().databases -= 1;
+        let devices = &mut POOLS.lock().devices;
+        if let Some(position) = devices.iter().position(|device| *device == self.device) {
+            devices.swap_remove(position);
+        }
     }
 }
 
@@ -78,7 +93,7 @@ mod tests {
         let (flushed, has_flushed) = mpsc::channel();
         thread::scope(|scope| {
             let hanging_flush = scope.spawn(|| hanging.flush());
-            while hanging.status().flushes_running == 0 {
+            while hanging.status().flushes_running == 0 && !hanging_flush.is_finished() {
                 thread::sleep(Duration::from_millis(1));
             }
             scope.spawn(|| flushed.send(healthy.flush()));

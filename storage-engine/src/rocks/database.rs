@@ -239,7 +239,7 @@ impl Database {
         let set_cutoff = |share: f64| {
             self.0.set_options_cf(self.handle(cf), &[("blob_garbage_collection_age_cutoff", &share.to_string())])
         };
-        let mut options = CompactOptions::default();
+        let mut options = manual_compaction();
         if let Some(share) = blob_share {
             set_cutoff(share)?;
             options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
@@ -260,7 +260,7 @@ impl Database {
     /// Removes the deleted and overwritten rows of a range that no snapshot sees. If a memtable has keys of the range,
     /// all column families are flushed first, as of one moment. If that fails, RocksDB fails the next write.
     pub fn compact_skipped(&self, range: &SkippedRange) {
-        let mut options = CompactOptions::default();
+        let mut options = manual_compaction();
         // Otherwise a table that overlaps no other is moved to the last level with its tombstones.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.0.compact_range_cf_opt(self.handle(range.cf), Some(&range.first), Some(&range.last), &options);
@@ -284,5 +284,12 @@ impl Database {
 fn read_from(tier: ReadTier) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_read_tier(tier);
+    options
+}
+
+/// Returns the options of a compaction that waits for the database's automatic one, so that it takes no second thread.
+fn manual_compaction() -> CompactOptions {
+    let mut options = CompactOptions::default();
+    options.set_exclusive_manual_compaction(true);
     options
 }

@@ -56,7 +56,7 @@ impl Rocks {
         poison: Poison,
         lock: Option<Arc<ProcessLock>>,
     ) -> Result<Self> {
-        let threads = BackgroundThreads::reserve()?;
+        let threads = BackgroundThreads::reserve(path)?;
         wal_tail::truncate_damaged_logs(path)?;
         let contents = Contents::read(path).map_err(as_damage)?;
         // Without a write-ahead log there is no database yet.
