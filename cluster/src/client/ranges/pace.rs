@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use crate::metadata::bucket_range::ParcelLimit;
 
-const BYTES_MIN: u32 = 128 << 10;
+const BYTES_MIN: u32 = 192 << 10;
 const BYTES_MAX: u32 = 2 << 20;
 
 /// The next parcel is twice as large after one that was this quick, and half as large after one that was this slow. The
-/// times are more than a factor of two apart, so that the size settles.
-const QUICK: Duration = Duration::from_millis(100);
-const SLOW: Duration = Duration::from_millis(250);
+/// times are more than a factor of two apart, so that the size settles. The longest request takes several times as long as a
+/// parcel, and should stay below half a second.
+const QUICK: Duration = Duration::from_millis(40);
+const SLOW: Duration = Duration::from_millis(100);
 
 pub(super) struct Pace {
     bytes: u32,
@@ -56,8 +57,8 @@ mod tests {
     fn parcels_grow_on_fast_disks_shrink_on_slow_ones_and_settle() {
         let mut pace = Pace::new();
         assert_eq!(settled(&mut pace, 2, 10), [BYTES_MAX; 2]);
-        assert_eq!(settled(&mut pace, 20, 400), [512 << 10; 2]);
+        assert_eq!(settled(&mut pace, 20, 100), [512 << 10; 2]);
         assert_eq!(settled(&mut pace, 300, 400), [BYTES_MIN; 2]);
-        assert_eq!(settled(&mut pace, 20, 100), [1 << 20; 2]);
+        assert_eq!(settled(&mut pace, 10, 50), [768 << 10; 2]);
     }
 }
