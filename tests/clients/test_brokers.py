@@ -423,10 +423,7 @@ def test_after_a_takeover_the_brokers_get_what_they_got_from_minio(brokers, tmp_
 
         def have_arrived(count):
             for kind, broker in brokers.items():
-                for message in map(comparable, broker.take("same")):
-                    # Both stores deliver at least once.
-                    if message not in seen[kind]:
-                        seen[kind].append(message)
+                seen[kind] += broker.take("same")
             return all(len(messages) >= count for messages in seen.values())
 
         wait_until("the writes have arrived", lambda: have_arrived(len(keys)))
