@@ -108,6 +108,15 @@ impl RangeLimits {
         !range.is_home && range.entries <= entries_max && range.operations <= self.early_operations() / 2
     }
 
+    /// Returns the goal for a range that exceeds `entries_max`. A much larger range, such as a bucket of an earlier release,
+    /// gives up one range's worth at a time, because repeated halving would move most of its rows several times. Parts
+    /// that are too small for a group take less time to move than the check before each split, so halving is quicker then.
+    fn goal_for_limit(&self, range: &Measured) -> Goal {
+        let part_entries = self.entries_max / 4 * 3;
+        let are_parts_large = self.entries_max >= self.early_entries();
+        if are_parts_large && part_entries < range.entries / 2 { Goal::Entries(part_entries) } else { range.half() }
+    }
+
     /// Returns whether the target of a move with this goal should get a group of its own. That holds for every split,
     /// unless it only enforces an `entries_max` that is small for a group.
     pub(super) fn is_worth_a_group(&self, goal: &Goal) -> bool {
@@ -162,7 +171,7 @@ pub(super) fn decide(
         return None;
     }
     if range.entries > limits.entries_max {
-        return Some(Action::Split(range.half()));
+        return Some(Action::Split(limits.goal_for_limit(range)));
     }
     let merge_checks = if history.was_used { MERGE_CHECKS } else { UNUSED_MERGE_CHECKS };
     let merge_after = limits.check_interval.saturating_mul(merge_checks);

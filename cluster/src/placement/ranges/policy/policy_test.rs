@@ -109,6 +109,25 @@ fn on_one_disk_only_the_limit_splits_a_range() {
 }
 
 #[test]
+fn the_rows_of_a_bucket_far_beyond_the_limit_move_only_once() {
+    let mut ranges = vec![100_000_000];
+    let mut moved_entries = 0;
+    while let Some(entries) = ranges.pop() {
+        if let Some(Action::Split(Goal::Entries(moved))) = Leader::new(ONE_DISK).after(1, whole(entries)) {
+            moved_entries += moved;
+            ranges.extend([entries - moved, moved]);
+        } else {
+            assert!((LIMITS.entries_max / 2..=LIMITS.entries_max).contains(&entries), "{entries}");
+        }
+    }
+    assert!(moved_entries < 100_000_000, "{moved_entries}");
+
+    let small = RangeLimits { entries_max: 8, ..LIMITS };
+    let action = decide(&small, &ONE_DISK, &whole(1_000), &History::default(), Instant::now());
+    assert_eq!(action, Some(Action::Split(Goal::Entries(500))));
+}
+
+#[test]
 fn a_large_or_busy_bucket_ends_with_two_to_four_ranges_for_each_disk() {
     for (disk_count, ranges) in [(2, 4), (4, 8), (6, 16), (12, 32)] {
         assert_eq!(ranges_at_rest(disk_count, 10_000_000, 0), ranges, "a large bucket on {disk_count} disks");
