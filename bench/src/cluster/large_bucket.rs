@@ -1,4 +1,4 @@
-//! Measures one bucket with very many objects: start, reads, writes, and moving its group to another node.
+//! Measures one bucket with very many objects: start, reads, writes, a split, and moving its group to another node.
 //! Owns: the phases, which can run one at a time on the same directory.
 //! Does not own: the objects (`objects`), writing their records (`store`), and the comparison with a fresh store
 //! (`rates`).
@@ -34,7 +34,9 @@ const INITIALIZED_AFTER: Duration = Duration::from_secs(3);
 const SAMPLES: usize = 1000;
 const PAGES: usize = 50;
 const PUT_CLIENTS: usize = 32;
-/// Clients during the move, half of them through each node, and the pause between their PUTs.
+/// The objects that the split moves. A range that reaches the default limit gives up as many.
+const SPLIT_OBJECTS: u64 = 2_500_000;
+/// Clients during the split and the move, half of them through each node, and the pause between their PUTs.
 const MOVE_CLIENTS: usize = 4;
 const MOVE_PAUSE: Duration = Duration::from_millis(40);
 const MOVE_TIME_MAX: Duration = Duration::from_secs(6 * 60 * 60);
@@ -65,6 +67,8 @@ enum Phase {
     Fill,
     /// Start, LIST, memory, and the rates of PUT and HEAD beside those of a fresh store.
     Measure,
+    /// Split the last objects off into a key range and merge it again, while clients write.
+    Split,
     /// Add a second node and drain the first, while clients write.
     Move,
     /// Read a sample of the objects, and count all records on the last node.
@@ -92,7 +96,7 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
         std::fs::write(&count_file, options.objects.to_string())?;
     }
     let count: u64 = std::fs::read_to_string(&count_file).context("the directory was not filled")?.parse()?;
-    if ![Phase::Measure, Phase::Move, Phase::Check].into_iter().any(wants) {
+    if ![Phase::Measure, Phase::Split, Phase::Move, Phase::Check].into_iter().any(wants) {
         return Ok(figures);
     }
     for node in 0..nodes.count() {
@@ -104,6 +108,9 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     figures.add_and_print("start with a cold page cache", (ready - started).as_secs_f64(), "s");
     if wants(Phase::Measure) {
         measure(options, &nodes, count, &mut figures).await?;
+    }
+    if wants(Phase::Split) {
+        split_and_merge(&nodes, count, &mut figures).await?;
     }
     if wants(Phase::Move) {
         sleep_until(ready + PURGED_AFTER).await;
@@ -170,6 +177,24 @@ async fn measure(options: &LargeBucketOptions, nodes: &Nodes, count: u64, figure
 
     rates::compare(options, nodes, count, figures).await?;
     figures.add_and_print("peak memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
+    Ok(())
+}
+
+async fn split_and_merge(nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+    let endpoints = nodes.root_endpoints()?;
+    let moved = SPLIT_OBJECTS.min(count / 2);
+    let boundary = objects::key(count - moved);
+    for verb in ["split", "merge"] {
+        let writers = Writers::start(&endpoints, &puts(count, MOVE_CLIENTS, MOVE_PAUSE));
+        let started = Instant::now();
+        nodes.admin(&["bucket", verb, BUCKET, "--at", &boundary]).await?;
+        let seconds = started.elapsed().as_secs_f64();
+        let written = writers.stop().await?;
+        figures.add_and_print(format!("{verb} of {moved} objects"), seconds, "s");
+        figures.add_and_print("  objects moved", moved as f64 / seconds, "/s");
+        figures.add_and_print("  longest wait of a PUT", written.wait_ms(1.0), "ms");
+        written.check(&endpoints).await?;
+    }
     Ok(())
 }
 
