@@ -5,6 +5,7 @@
 
 mod commit;
 mod courier;
+mod detour;
 mod leftovers;
 mod listing;
 mod map_cache;
@@ -55,6 +56,14 @@ pub enum BucketRef {
     Id(BucketSpace),
     /// The bucket's name, and the key under which it was created.
     Name { owner: OwnerKey, name: String },
+}
+
+impl BucketRef {
+    fn owner(&self) -> OwnerKey {
+        match self {
+            Self::Id(BucketSpace { owner, .. }) | Self::Name { owner, .. } => *owner,
+        }
+    }
 }
 
 impl From<BucketSpace> for BucketRef {
@@ -167,14 +176,15 @@ impl MetadataClient {
             let known = self.inner.range_maps.find(&read.bucket);
             let mut home = None;
             if known.is_none() {
-                match self.probe(&read, None, None).await? {
-                    Probe::Found(answer) => return Ok(Some(answer)),
-                    Probe::NoSuchBucket => return Ok(None),
-                    Probe::OtherRange { home: named } => home = Some(named),
+                match self.probe(&read, None, None).await {
+                    Ok(Probe::Found(answer)) => return Ok(Some(answer)),
+                    Ok(Probe::NoSuchBucket) => return Ok(None),
+                    Ok(Probe::OtherRange { home: named }) => home = Some(named),
+                    Err(error) => return self.detour(&read, read.bucket.owner(), error).await.map(Some),
                 }
             }
             let found = Box::pin(self.search_ranges(&read, known, home)).await;
-            if !matches!(found, Ok(Some(_))) {
+            if matches!(found, Ok(None)) {
                 self.inner.range_maps.forget(&read.bucket);
             }
             found
@@ -192,10 +202,15 @@ impl MetadataClient {
         let mut hints = 0;
         loop {
             if let Some(known) = &known {
-                for candidate in known.map.candidates(&read.name) {
+                for candidate in known.candidates(&read.name) {
                     let range = known.home.sibling(candidate);
-                    if let Probe::Found(answer) = self.probe(read, Some(range), Some(known.home.bucket)).await? {
-                        return Ok(Some(answer));
+                    match self.probe(read, Some(range), Some(known.home.bucket)).await {
+                        Ok(Probe::Found(answer)) => {
+                            known.record_holder(&read.name, candidate);
+                            return Ok(Some(answer));
+                        }
+                        Ok(Probe::OtherRange { .. } | Probe::NoSuchBucket) => {}
+                        Err(error) => return self.detour(read, range.owner, error).await.map(Some),
                     }
                 }
                 home = home.or(Some(known.home));
@@ -207,7 +222,8 @@ impl MetadataClient {
             let version = |known: &Arc<KnownMap>| (known.home, known.map.epoch);
             let is_new = current.is_some() && current.as_ref().map(version) != known.as_ref().map(version);
             known = current;
-            if !is_new {
+            let is_home_lost = known.as_ref().is_some_and(|known| !self.inner.proposer.reaches_owner(known.home.owner));
+            if !is_new && !is_home_lost {
                 // The name is on its way, or the bucket is gone. A bucket's name may belong to a new bucket by now.
                 let range = if matches!(read.bucket, BucketRef::Id(_)) { home } else { None };
                 match self.probe(read, range, None).await? {
@@ -229,16 +245,17 @@ impl MetadataClient {
         range: Option<BucketSpace>,
         mapped_home: Option<BucketId>,
     ) -> Result<Probe> {
-        let owner = match (range, &read.bucket) {
-            (Some(BucketSpace { owner, .. }), _)
-            | (None, &(BucketRef::Id(BucketSpace { owner, .. }) | BucketRef::Name { owner, .. })) => owner,
-        };
+        let owner = range.map_or(read.bucket.owner(), |range| range.owner);
         let read = read.clone();
         self.read(Route::Owner(owner), move |view| read.probe(view, range, mapped_home)).await
     }
 
     async fn load_map(&self, home: BucketSpace, bucket: &BucketRef) -> Result<Option<Arc<KnownMap>>> {
-        Ok(self.range_map(home).await?.map(|map| self.inner.range_maps.insert(home, bucket, map)))
+        let Some(map) = self.range_map(home).await? else {
+            self.inner.range_maps.forget(bucket);
+            return Ok(None);
+        };
+        Ok(Some(self.inner.range_maps.insert(home, bucket, map)))
     }
 
     /// Returns the current map of a bucket, or `None` if it was never divided.

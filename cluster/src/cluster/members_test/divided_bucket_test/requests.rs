@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, delete_of, large, stop_all, three_nodes};
 use crate::error::ErrorKind;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::bucket::{BucketSetting, Versioning};
 use crate::metadata::command::Change;
 use crate::metadata::object::command::{DeleteObject, WriteCondition};
@@ -43,14 +43,8 @@ async fn a_node_with_an_outdated_map_finds_every_name() {
     stop_all(nodes).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_listing_fails_rather_than_skips_an_unavailable_range() {
-    let nodes = three_nodes().await;
-    let bucket = TestBucket::create(&nodes).await;
-    for key in ["a", "z"] {
-        bucket.put(key, &SMALL).await;
-    }
-    let boundary = bucket.split("m").await.owner;
+/// Gives the keys from `boundary` on a group of their own.
+async fn split_group(nodes: &Nodes, boundary: OwnerKey) -> GroupId {
     let map = nodes.on(FIRST).placement().map.clone();
     let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
     let begun = nodes.on(FIRST).metadata().commit(Change::System(begin)).await.unwrap();
@@ -60,6 +54,47 @@ async fn a_listing_fails_rather_than_skips_an_unavailable_range() {
         cluster.placement().group_of(boundary) == child && cluster.groups().find(child).is_some()
     };
     nodes.wait("the upper range has a group of its own", || ALL.iter().all(has_child)).await;
+    child
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_names_of_other_ranges_are_served_while_the_home_is_unavailable() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    for key in ["a", "n", "z"] {
+        bucket.put(key, &SMALL).await;
+    }
+    let upper = bucket.split("t").await;
+    let with_old_map = bucket.through(nodes.on(NodeId(2)));
+    assert_eq!(with_old_map.find("z").await.space(), upper);
+    let middle = bucket.split("m").await;
+    let without_map = bucket.through(nodes.on(NodeId(3)));
+    split_group(&nodes, upper.owner).await;
+
+    for node in ALL {
+        let cluster = nodes.on(node);
+        cluster.groups().find(cluster.placement().group_of(bucket.home.owner)).unwrap().stop().await;
+    }
+    // The last leader may answer for as long as its lease lasts.
+    until("the home is unavailable", async || bucket.list("a").await.is_err()).await;
+    let serve = async |other: &TestBucket, key: &str| {
+        assert_eq!(other.find("n").await.space(), middle);
+        other.put(key, &SMALL).await;
+        assert_eq!(other.get(key).await, SMALL);
+    };
+    tokio::join!(serve(&bucket, "w"), serve(&with_old_map, "x"), serve(&without_map, "y"));
+    assert_eq!(without_map.list("n").await.unwrap(), ["n"]);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listing_fails_rather_than_skips_an_unavailable_range() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    for key in ["a", "z"] {
+        bucket.put(key, &SMALL).await;
+    }
+    let child = split_group(&nodes, bucket.split("m").await.owner).await;
     assert_eq!(bucket.list("").await.unwrap(), ["a", "z"]);
 
     for node in ALL {
