@@ -317,7 +317,13 @@ impl Reader {
             Ok(Ok(view)) => return Ok(view),
             Ok(Err(error)) if error.kind() == ErrorKind::NotLeader => {}
             Ok(Err(error)) => return Err(error),
-            Err(_elapsed) => return Err(Error::new(ErrorKind::Unavailable, "no majority confirmed this leader")),
+            Err(_elapsed) => {
+                let Some(index) = group.local_read_index() else {
+                    return Err(Error::new(ErrorKind::Unavailable, "no majority confirmed this leader"));
+                };
+                group.record_overdue(index);
+                return Err(Error::new(ErrorKind::Unavailable, "this disk has not applied the group's last changes"));
+            }
         }
         let id = group.id();
         let leader = self.routing.leader(id, attempt).filter(|leader| *leader != self.routing.node);
@@ -329,7 +335,7 @@ impl Reader {
         if group.uses_feed() && group.applied_index() < Some(index) {
             self.routing.system.note_awaited(index);
         }
-        group.wait_applied(index, ATTEMPT_TIME_MAX).await?;
+        group.wait_applied(index, ATTEMPT_TIME_MAX).await.inspect_err(|_| group.record_overdue(index))?;
         group.local_view()
     }
 

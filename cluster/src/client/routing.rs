@@ -58,13 +58,16 @@ impl Routing {
         if replica.is_participating() { Ok(replica) } else { Err(failed()) }
     }
 
-    /// Returns this node's replica of the group, if it is neither stalled nor catching up. For the system group, that may
+    /// Returns this node's replica of the group, if it keeps up with the leader. For the system group, that may
     /// be the replica of another disk of this process.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
         if group == GroupId::SYSTEM && !self.system.reads_own() {
             return self.system.holder().filter(|holder| holder.is_up_to_date());
         }
-        self.local_group(group).ok().filter(|replica| !replica.is_stalled() && !replica.is_catching_up())
+        let replica = self.local_group(group).ok()?;
+        let is_behind =
+            replica.is_stalled() || replica.is_catching_up() || replica.is_leaving() || replica.is_overdue();
+        (!is_behind).then_some(replica)
     }
 
     /// Returns the leader of the group if it is known, and otherwise one of its voters, a different one for each
@@ -87,7 +90,9 @@ impl Routing {
         let is_candidate = |voter: NodeId| voter != self.node || replica.is_some();
         known.or_else(|| {
             let placement = self.placement.current();
-            let voters = placement.voters(group);
+            // The record of a move names the new voters only after this node has left.
+            let may_have_left = self.groups.find(group).is_some_and(|own| own.is_leaving() || own.is_overdue());
+            let voters = if may_have_left { placement.replicas(group) } else { placement.voters(group).to_vec() };
             // Those that seem to be up and fast come first.
             let is_fast = |voter: NodeId| self.is_up(voter) && !self.peers.is_slow(voter);
             let (up, down): (Vec<NodeId>, Vec<NodeId>) =

@@ -97,6 +97,9 @@ impl MetadataService {
         if replica.is_catching_up() {
             return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this disk", group.0)));
         }
+        if replica.is_leaving() {
+            return Err(Error::new(ErrorKind::Unavailable, format!("group {} is leaving this disk", group.0)));
+        }
         let view = self.reader.local_view(&replica, owner, 0).await?;
         // Count the load here, since this node is usually the leader. A node that has a replica reads from its own.
         if let Some(owner) = owner {

@@ -31,9 +31,9 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::secret_box::{MasterKey, SecretBox};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::MetadataView;
-use crate::peer::AddressBook;
 use crate::peer::authority::Authority;
 use crate::peer::memory::{Network, NetworkOptions};
+use crate::peer::{AddressBook, Method};
 use crate::raft::RaftOptions;
 use crate::testing::{TestEngine, initialize, new_node, put_object};
 
@@ -387,6 +387,35 @@ async fn a_node_without_a_replica_serves_the_group_remotely() {
     assert_eq!(all_records(nodes.on(outsider)).await, at_home);
     nodes.stop(outsider).await;
     nodes.stop(FIRST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_replica_is_overdue_reads_on_the_leader() {
+    let mut nodes = Nodes::bootstrap().await;
+    let bucket = make_bucket(nodes.on(FIRST)).await;
+    for node in [NodeId(2), NodeId(3)] {
+        nodes.admit(node).await;
+        nodes.run(node).await;
+    }
+    nodes.placed_on(&[1, 2, 3]).await;
+    let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
+    for cluster in nodes.running.values() {
+        cluster.groups().find(group).unwrap().record_overdue(u64::MAX);
+    }
+    let remote_reads = || -> u64 {
+        let calls = nodes.network.calls().into_iter();
+        calls.filter(|((.., method), _)| *method == Method::VIEW_OPEN.0).map(|(_, (count, _))| count).sum()
+    };
+    let before = remote_reads();
+    for (node, cluster) in &nodes.running {
+        let body = Bytes::from(node.0.to_string());
+        put(cluster, bucket, "key", &body).await.unwrap();
+        assert_eq!(get(cluster, bucket, "key").await.unwrap(), body);
+    }
+    assert!(remote_reads() > before);
+    for node in [1, 2, 3].map(NodeId) {
+        nodes.stop(node).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,8 @@ pub struct Group {
     pub(super) heartbeat_committed: AtomicU64,
     /// The committed position in the last heartbeat that was received from another node.
     pub(super) leader_committed: AtomicU64,
+    /// The highest index for which a read has waited in vain, or 0.
+    pub(super) overdue_index: AtomicU64,
     pub(super) store: MetadataStore,
     pub(super) log_store: LogStore,
     pub(super) log_size: Arc<LogSize>,
@@ -178,6 +180,7 @@ impl Group {
             transfer,
             heartbeat_committed,
             leader_committed: AtomicU64::new(0),
+            overdue_index: AtomicU64::new(0),
             store,
             log_store,
             log_size,

@@ -85,6 +85,28 @@ impl Group {
         self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader && (is_behind || self.gate.is_installing())
     }
 
+    /// Returns whether a change of the voters is removing this follower. It then gets no further entry, not even the one that
+    /// removes it, and stays open until the system group has recorded the move. Never true for the system group.
+    pub fn is_leaving(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let members = metrics.membership_config.membership();
+        let stays = members.get_joint_config().last().is_some_and(|voters| voters.contains(&self.node.0))
+            || members.learner_ids().any(|learner| learner == self.node.0);
+        !stays && self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader
+    }
+
+    /// Returns whether this follower still lacks an entry for which a read has waited in vain. Never true for the system
+    /// group.
+    pub fn is_overdue(&self) -> bool {
+        let index = self.overdue_index.load(Ordering::Relaxed);
+        index > 0 && self.applied_index() < Some(index) && self.id != GroupId::SYSTEM && !self.is_leader()
+    }
+
+    /// Notes that a read has given up waiting for this replica to apply the committed entry at `index`.
+    pub fn record_overdue(&self, index: u64) {
+        self.overdue_index.fetch_max(index, Ordering::Relaxed);
+    }
+
     /// Returns whether this node is the only voter in the last membership of the log.
     pub fn is_only_voter(&self) -> bool {
         is_only_voter_in(self.metrics.borrow_watched().membership_config.membership(), self.node)

@@ -41,7 +41,7 @@ impl Group {
 
     /// Like `read_index`, on any replica. Returns `None` if the nodes of this process cannot confirm the leader by
     /// themselves.
-    pub(super) fn local_read_index(&self) -> Option<u64> {
+    pub fn local_read_index(&self) -> Option<u64> {
         let replica_on = |node: NodeId| Self::in_process(&self.network.peers, node, self.id);
         let (leadership, index) = replica_on(self.leader_hint()?)?.gate.leadership()?;
         let follows = |node: NodeId| replica_on(node).is_some_and(|voter| voter.gate.vote() == Some(leadership.id));

@@ -374,6 +374,31 @@ fn leadership_goes_where_it_is_sent() {
 }
 
 #[test]
+fn a_follower_knows_when_it_is_overdue_or_leaving() {
+    simulate(1, async || {
+        let nodes = Nodes::start_as_voters().await;
+        let map = PartitionMap::even(4);
+        nodes.groups(ANNA).bootstrap_all(&map).await.expect("founds");
+        let at_anna = nodes.groups(ANNA).get(GroupId(1)).expect("open");
+        let keys = GroupKeys::for_owner_group(GroupId(1), &map);
+        let at_berta = nodes.groups(BERTA).open_member(keys).await.expect("opens");
+        at_anna.add_learner(BERTA).await.expect("adds");
+        nodes.until("Berta is up to date", |_| at_berta.applied_index() == at_anna.applied_index()).await;
+        assert!(!at_berta.is_leaving() && !at_berta.is_overdue());
+
+        at_berta.record_overdue(at_berta.applied_index().expect("has entries") + 1);
+        assert!(at_berta.is_overdue());
+        at_anna.change_voters(BTreeSet::from([ANNA, BERTA])).await.expect("promotes");
+        nodes.until("the entry has arrived", |_| !at_berta.is_overdue()).await;
+        assert!(!at_berta.is_leaving());
+
+        at_anna.change_voters(BTreeSet::from([ANNA])).await.expect("removes");
+        nodes.until("she knows that she leaves", |_| at_berta.is_leaving()).await;
+        assert!(!at_berta.is_catching_up() && !at_anna.is_leaving());
+    });
+}
+
+#[test]
 fn a_group_is_retired_and_comes_back() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
