@@ -5,6 +5,7 @@ import itertools
 import os
 import re
 import ssl
+import threading
 import urllib.error
 import urllib.request
 from contextlib import ExitStack
@@ -30,6 +31,22 @@ GIVEN_ENDPOINT = os.environ.get("ONGGI_CLIENTS_ENDPOINT")
 # Files that take minutes. They start first, because two processes share the files, and neither should have a long one
 # left at the end.
 LONG = ("test_load_balancer.py", "test_key_ranges.py", "test_drive_maestral.py", "test_remote_tiers.py")
+
+
+set_alpn_protocols = ssl.SSLContext.set_alpn_protocols
+alpn_lock = threading.Lock()
+
+
+def set_alpn_protocols_once(context, protocols):
+    """urllib3 sets the protocols of its shared context again for each connection. OpenSSL then frees the list that
+    another thread may be copying, and that thread sends a malformed ClientHello."""
+    with alpn_lock:
+        if getattr(context, "last_alpn_protocols", None) != list(protocols):
+            set_alpn_protocols(context, protocols)
+            context.last_alpn_protocols = list(protocols)
+
+
+ssl.SSLContext.set_alpn_protocols = set_alpn_protocols_once
 
 
 @pytest.hookimpl(trylast=True)
