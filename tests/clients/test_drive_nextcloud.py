@@ -1,13 +1,16 @@
 """The sync clients of Nextcloud and ownCloud, and the requests of their apps for trash, versions and shares."""
 
+import functools
 import os
 import re
 import shutil
 import sqlite3
 import subprocess
+import tempfile
 import time
 from contextlib import ExitStack, closing
 from email.utils import parsedate_to_datetime
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
@@ -25,6 +28,15 @@ def dav(drive_server, request):
     return dav_for_test(drive_server, request)
 
 
+@functools.cache
+def preloaded_folder():
+    """Compiles `keep_openssl.c`, which says why the clients need it. The folder is removed when Python exits."""
+    folder = tempfile.TemporaryDirectory(prefix="onggi-preloaded-")
+    source = Path(__file__).with_name("keep_openssl.c")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", "keep_openssl.so", source, "-l:libcrypto.so.3"], cwd=folder.name, check=True)
+    return folder
+
+
 class SyncClient:
     def __init__(self, program, dav, home):
         self.program, self.dav, self.home = program, dav, home
@@ -37,6 +49,7 @@ class SyncClient:
         command += ["-u", self.dav.user.name, "-p", self.dav.password, folder, self.dav.server.web]
         environment = {"HOME": str(self.home), "LANG": "C.UTF-8", "PATH": os.environ["PATH"]}
         environment |= {"OWNCLOUD_CHUNK_SIZE": str(MIB), "OWNCLOUD_TARGET_CHUNK_UPLOAD_DURATION": "0"}
+        environment["LD_PRELOAD"] = f"{preloaded_folder().name}/keep_openssl.so"
         with (self.home / "client.log").open("w") as log:
             return subprocess.Popen(command, env=environment, stdout=log, stderr=log)
 
