@@ -167,6 +167,15 @@ impl Nodes {
         assert_eq!(metadata.commit(Change::System(admit)).await.unwrap(), Outcome::NodeAdmitted { node });
     }
 
+    /// Adds two nodes to the first one, and waits until every group is on all three.
+    async fn grow_to_three(&mut self) {
+        for node in [NodeId(2), NodeId(3)] {
+            self.admit(node).await;
+            self.run(node).await;
+        }
+        self.placed_on(&[1, 2, 3]).await;
+    }
+
     /// Waits until every group is on these nodes.
     async fn placed_on(&self, expected: &[u64]) {
         let expected: Vec<NodeId> = expected.iter().copied().map(NodeId).collect();
@@ -277,11 +286,7 @@ async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
     let large = test_nodes::body(9_000_000, 1);
     put(nodes.on(FIRST), bucket, "small", &small).await.unwrap();
     put(nodes.on(FIRST), bucket, "large", &large).await.unwrap();
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     for node in [1, 2, 3].map(NodeId) {
         assert_eq!(get(nodes.on(node), bucket, "small").await.unwrap(), small, "{node:?}");
         assert_eq!(get(nodes.on(node), bucket, "large").await.unwrap(), large, "{node:?}");
@@ -317,11 +322,7 @@ async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
 async fn a_partitioned_node_detects_it_whichever_node_led() {
     let mut nodes = Nodes::bootstrap().await;
     let all = [1, 2, 3].map(NodeId);
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     nodes
         .wait("all know the voters", || {
             let mut systems = nodes.running.values().map(|cluster| cluster.groups().system());
@@ -345,11 +346,7 @@ async fn a_partitioned_node_detects_it_whichever_node_led() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_learns_from_the_rebalancer_which_nodes_are_gone() {
     let mut nodes = Nodes::bootstrap_with(Level::NEWEST, Duration::from_secs(1)).await;
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     assert_eq!(nodes.on(NodeId(2)).gone_nodes().await, []);
     nodes.stop(NodeId(3)).await;
     let deadline = Instant::now() + WAIT_MAX;
@@ -393,11 +390,7 @@ async fn a_node_without_a_replica_serves_the_group_remotely() {
 async fn a_node_whose_replica_is_overdue_reads_on_the_leader() {
     let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     for cluster in nodes.running.values() {
         cluster.groups().find(group).unwrap().record_overdue(u64::MAX);
@@ -423,11 +416,7 @@ async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
     let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     let all = [1, 2, 3].map(NodeId);
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     // The network delays an entry for long enough that the leadership transfer can begin while it is in flight.
     nodes.network.set_delay(Duration::from_millis(50)..=Duration::from_millis(50));
@@ -463,11 +452,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
     let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     let all = [1, 2, 3].map(NodeId);
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     nodes.wait_for_three_holders().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     let small = Bytes::from_static(b"small");

@@ -40,11 +40,7 @@ async fn no_encrypted_body_can_be_read_in_a_snapshot() {
     let written = group.status().last_log_index;
     first.engine().metadata_store().flush().await.unwrap();
     until("the log is purged", async || group.status().purged_index >= written).await;
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     assert_eq!(get(nodes.on(NodeId(3)), bucket, "secret").await.unwrap(), SECRET);
 
     for node in [1, 2, 3].map(NodeId) {

@@ -43,11 +43,7 @@ fn large() -> Bytes {
 
 async fn three_nodes() -> Nodes {
     let mut nodes = Nodes::bootstrap().await;
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     nodes
 }
 

@@ -23,11 +23,7 @@ async fn with_object(level: Level) -> (Nodes, BucketId, GroupId) {
     let mut nodes = Nodes::found_at(level).await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     put(nodes.on(FIRST), bucket, "kept", &body()).await.unwrap();
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     for node in ALL {
         get(nodes.on(node), bucket, "kept").await.unwrap();
     }

@@ -35,11 +35,7 @@ async fn count_with_a_hang(mut held: HeldView) -> std::result::Result<u64, Error
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_view_advances_only_if_its_reader_cannot_see_a_difference() {
     let mut nodes = Nodes::bootstrap().await;
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     let metadata = nodes.on(FIRST).metadata();
     let hold = async || metadata.hold_view(Route::System).await.unwrap();
     let unread = hold().await;

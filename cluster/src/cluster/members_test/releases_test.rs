@@ -29,11 +29,7 @@ impl Nodes {
     /// Returns three nodes of the older release that have every group, and a bucket.
     async fn three_old() -> (Self, BucketId) {
         let mut nodes = Self::found_at(OLD).await;
-        for node in [ALL[1], LAST] {
-            nodes.admit(node).await;
-            nodes.run(node).await;
-        }
-        nodes.placed_on(&[1, 2, 3]).await;
+        nodes.grow_to_three().await;
         let bucket = make_bucket(nodes.on(FIRST)).await;
         (nodes, bucket)
     }

@@ -78,11 +78,7 @@ impl Nodes {
     /// Returns three nodes that have every group. Every owner has a bucket.
     async fn three_with_buckets() -> (Self, Vec<BucketId>) {
         let mut nodes = Self::bootstrap().await;
-        for node in [NodeId(2), NodeId(3)] {
-            nodes.admit(node).await;
-            nodes.run(node).await;
-        }
-        nodes.placed_on(&[1, 2, 3]).await;
+        nodes.grow_to_three().await;
         let buckets = nodes.make_buckets().await;
         (nodes, buckets)
     }

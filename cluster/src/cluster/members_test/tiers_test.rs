@@ -13,11 +13,7 @@ const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 async fn three_nodes() -> (Nodes, BucketId) {
     let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
-    for node in [NodeId(2), NodeId(3)] {
-        nodes.admit(node).await;
-        nodes.run(node).await;
-    }
-    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.grow_to_three().await;
     nodes.wait_for_three_holders().await;
     (nodes, bucket)
 }
