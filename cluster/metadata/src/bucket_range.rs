@@ -89,6 +89,10 @@ pub struct BucketRange {
     pub home: BucketId,
     /// `None` for a new range before its first parcel, and for a merged one after its last.
     pub names: Option<NameRange>,
+    /// Rises whenever `names` changes. A lookup that carries another one is answered with the bounds.
+    pub bounds_epoch: u64,
+    /// Where a lookup continues if its name lies outside `names`.
+    pub heirs: Heirs,
     /// The epoch of the last move that began here.
     pub epoch: u64,
     pub moving: Option<Moving>,
@@ -108,6 +112,8 @@ impl BucketRange {
         Self {
             home,
             names: Some(NameRange::ALL),
+            bounds_epoch: 0,
+            heirs: Heirs::default(),
             epoch: 0,
             moving: None,
             locked_names: 0,
@@ -119,13 +125,36 @@ impl BucketRange {
 
     /// Takes over these names, and all between them and those that it holds.
     fn extend(&mut self, added: &NameRange) {
-        self.names = Some(self.names.as_ref().map_or_else(|| added.clone(), |names| names.joined(added)));
+        let held = self.names.as_ref().unwrap_or(added);
+        let joined = held.joined(added);
+        self.heirs.lower.take_if(|_| joined.from != held.from);
+        self.heirs.upper.take_if(|_| joined.to != held.to);
+        self.names = Some(joined);
+        self.bounds_epoch += 1;
+    }
+
+    /// Gives up the names at one edge, and keeps the others.
+    fn give_up(&mut self, edge: Edge, kept: Option<NameRange>, heir: BucketId) {
+        match (edge, &kept) {
+            (_, None) => self.heirs = Heirs { lower: Some(heir), upper: Some(heir) },
+            (Edge::Lower, Some(_)) => self.heirs.lower = Some(heir),
+            (Edge::Upper, Some(_)) => self.heirs.upper = Some(heir),
+        }
+        self.names = kept;
+        self.bounds_epoch += 1;
     }
 
     /// Returns whether this range is the whole bucket, and is about to stay so.
     pub fn is_whole(&self) -> bool {
         self.names == Some(NameRange::ALL) && self.moving.is_none() && self.partial.is_none()
     }
+}
+
+/// The ranges that took names at each edge of a range when that edge last moved. They may have ended since.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub struct Heirs {
+    pub lower: Option<BucketId>,
+    pub upper: Option<BucketId>,
 }
 
 /// What the home decides for all ranges, besides the settings that clients see.

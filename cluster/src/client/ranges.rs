@@ -14,6 +14,7 @@ mod pace;
 mod quota;
 mod reconciliation;
 mod removal;
+mod routes;
 mod settings;
 
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey};
 use crate::metadata::bucket::{self, BucketRecord};
 use crate::metadata::bucket_range::map::RangeMapRecord;
-use crate::metadata::bucket_range::{NameRange, RangeChange, query};
+use crate::metadata::bucket_range::{BucketRange, NameRange, RangeChange, query};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::Outcome;
@@ -40,11 +41,12 @@ pub(super) use map_cache::MapCache;
 pub(super) use quota::QuotaReadings;
 
 use map_cache::KnownMap;
+use routes::{Bounds, RangeRoute};
 
 /// The most ranges that are read or written at once for one request.
 const RANGES_AT_ONCE: usize = 16;
-/// How often a request follows a new hint before it begins to pause.
-const HINTS_MAX: u32 = 3;
+/// How many new maps a request follows before it begins to pause.
+const NEW_MAPS_MAX: u32 = 3;
 /// How often, and with which pause, all ranges are read again because names were on their way.
 const WHOLE_READS_MAX: u32 = 8;
 const WHOLE_READ_PAUSE: Duration = Duration::from_millis(15);
@@ -120,37 +122,72 @@ enum Probe {
     NoSuchBucket,
 }
 
+/// The range that a lookup asks.
+#[derive(Clone, Copy)]
+enum Addressee {
+    /// The bucket as the caller has named it.
+    AsNamed,
+    /// The home that a range has named.
+    Home(BucketSpace),
+    /// A range of the map with this home.
+    Routed { home: BucketSpace, route: RangeRoute },
+}
+
+impl Addressee {
+    fn range(self) -> Option<BucketSpace> {
+        match self {
+            Self::AsNamed => None,
+            Self::Home(home) => Some(home),
+            Self::Routed { home, route } => Some(home.sibling(route.range)),
+        }
+    }
+}
+
+struct Reply {
+    probe: Probe,
+    /// The bounds of the range, if the lookup has come by a route that they correct or confirm.
+    bounds: Option<Bounds>,
+}
+
+impl From<Probe> for Reply {
+    fn from(probe: Probe) -> Self {
+        Self { probe, bounds: None }
+    }
+}
+
 impl NameRead {
-    /// Runs the query if `range` holds the name. `None` stands for the bucket as the caller has named it.
-    /// `mapped_home` is the home of the map that has named the range.
-    fn probe(
-        &self,
-        view: &dyn MetadataView,
-        range: Option<BucketSpace>,
-        mapped_home: Option<BucketId>,
-    ) -> Result<Probe> {
-        let (owner, record) = match (range, &self.bucket) {
+    /// Runs the query if the addressee holds the name.
+    fn probe(&self, view: &dyn MetadataView, addressee: Addressee) -> Result<Reply> {
+        let (owner, record) = match (addressee.range(), &self.bucket) {
             (None, BucketRef::Name { owner, name }) => (*owner, bucket::query::bucket(view, *owner, name)?),
             (Some(space), _) | (None, &BucketRef::Id(space)) => {
                 let record = bucket::query::bucket_by_id(view, space.owner, space.bucket)?;
                 if record.is_none()
                     && let Some(home) = query::home_or_own_id(view, space)?
                 {
-                    return Ok(Probe::OtherRange { home: space.sibling(home) });
+                    return Ok(Probe::OtherRange { home: space.sibling(home) }.into());
                 }
                 (space.owner, record)
             }
         };
-        let Some(record) = record else { return Ok(Probe::NoSuchBucket) };
-        // A restore may have given the ids in a cached map to other buckets.
-        let has_other_name = matches!(&self.bucket, BucketRef::Name { name, .. } if *name != record.name);
-        if mapped_home.is_some_and(|home| home != record.home_id() || has_other_name) {
-            return Ok(Probe::NoSuchBucket);
+        let Some(record) = record else { return Ok(Probe::NoSuchBucket.into()) };
+        let holds = query::holds(view, owner, &record, &self.name)?;
+        let mut bounds = None;
+        if let Addressee::Routed { home, route } = addressee {
+            // A restore may have given the ids in a cached map to other buckets.
+            let has_other_name = matches!(&self.bucket, BucketRef::Name { name, .. } if *name != record.name);
+            if home.bucket != record.home_id() || has_other_name {
+                return Ok(Probe::NoSuchBucket.into());
+            }
+            let is_route_outdated = |range: &&BucketRange| !holds || route.epoch != Some(range.bounds_epoch);
+            bounds = record.range.as_deref().filter(is_route_outdated).map(Bounds::from);
         }
-        if query::holds(view, owner, &record, &self.name)? {
-            return (self.query)(view, owner, record).map(Probe::Found);
-        }
-        Ok(Probe::OtherRange { home: BucketSpace::new(owner, record.id).sibling(record.home_id()) })
+        let probe = if holds {
+            Probe::Found((self.query)(view, owner, record)?)
+        } else {
+            Probe::OtherRange { home: BucketSpace::new(owner, record.id).sibling(record.home_id()) }
+        };
+        Ok(Reply { probe, bounds })
     }
 }
 
@@ -176,7 +213,7 @@ impl MetadataClient {
             let known = self.inner.range_maps.find(&read.bucket);
             let mut home = None;
             if known.is_none() {
-                match self.probe(&read, None, None).await {
+                match self.probe(&read, Addressee::AsNamed).await.map(|reply| reply.probe) {
                     Ok(Probe::Found(answer)) => return Ok(Some(answer)),
                     Ok(Probe::NoSuchBucket) => return Ok(None),
                     Ok(Probe::OtherRange { home: named }) => home = Some(named),
@@ -199,19 +236,11 @@ impl MetadataClient {
         mut home: Option<BucketSpace>,
     ) -> Result<Option<Answer>> {
         let mut attempts = Attempts::new();
-        let mut hints = 0;
+        let mut map_reads = 0;
         loop {
             if let Some(known) = &known {
-                for candidate in known.candidates(&read.name) {
-                    let range = known.home.sibling(candidate);
-                    match self.probe(read, Some(range), Some(known.home.bucket)).await {
-                        Ok(Probe::Found(answer)) => {
-                            known.record_holder(&read.name, candidate);
-                            return Ok(Some(answer));
-                        }
-                        Ok(Probe::OtherRange { .. } | Probe::NoSuchBucket) => {}
-                        Err(error) => return self.detour(read, range.owner, error).await.map(Some),
-                    }
+                if let Some(answer) = self.follow_routes(read, known).await? {
+                    return Ok(Some(answer));
                 }
                 home = home.or(Some(known.home));
             }
@@ -225,29 +254,50 @@ impl MetadataClient {
             let is_home_lost = known.as_ref().is_some_and(|known| !self.inner.proposer.reaches_owner(known.home.owner));
             if !is_new && !is_home_lost {
                 // The name is on its way, or the bucket is gone. A bucket's name may belong to a new bucket by now.
-                let range = if matches!(read.bucket, BucketRef::Id(_)) { home } else { None };
-                match self.probe(read, range, None).await? {
+                let addressee = match (&read.bucket, home) {
+                    (BucketRef::Id(_), Some(home)) => Addressee::Home(home),
+                    _ => Addressee::AsNamed,
+                };
+                match self.probe(read, addressee).await?.probe {
                     Probe::Found(answer) => return Ok(Some(answer)),
                     Probe::NoSuchBucket => return Ok(None),
                     Probe::OtherRange { home: named } => home = Some(named),
                 }
             }
-            hints += 1;
-            if (!is_new || hints > HINTS_MAX) && !attempts.next(true).await {
+            map_reads += 1;
+            if (!is_new || map_reads > NEW_MAPS_MAX) && !attempts.next(true).await {
                 return Err(busy_error());
             }
         }
     }
 
-    async fn probe(
-        &self,
-        read: &Arc<NameRead>,
-        range: Option<BucketSpace>,
-        mapped_home: Option<BucketId>,
-    ) -> Result<Probe> {
-        let owner = range.map_or(read.bucket.owner(), |range| range.owner);
+    /// Asks the range to which the name's route leads, and then the heirs that the ranges name.
+    async fn follow_routes(&self, read: &Arc<NameRead>, known: &KnownMap) -> Result<Option<Answer>> {
+        let home = known.home;
+        let mut asked = Vec::new();
+        while let Some(route) = known.next_route(&read.name, &asked) {
+            let reply = match self.probe(read, Addressee::Routed { home, route }).await {
+                Ok(reply) => reply,
+                Err(error) => return self.detour(read, home.sibling(route.range).owner, error).await.map(Some),
+            };
+            if let Some(bounds) = &reply.bounds {
+                known.learn(route.range, bounds);
+                if known.is_outgrown() {
+                    self.inner.range_maps.forget(&read.bucket);
+                }
+            }
+            if let Probe::Found(answer) = reply.probe {
+                return Ok(Some(answer));
+            }
+            asked.push(route.range);
+        }
+        Ok(None)
+    }
+
+    async fn probe(&self, read: &Arc<NameRead>, addressee: Addressee) -> Result<Reply> {
+        let owner = addressee.range().map_or(read.bucket.owner(), |range| range.owner);
         let read = read.clone();
-        self.read(Route::Owner(owner), move |view| read.probe(view, range, mapped_home)).await
+        self.read(Route::Owner(owner), move |view| read.probe(view, addressee)).await
     }
 
     async fn load_map(&self, home: BucketSpace, bucket: &BucketRef) -> Result<Option<Arc<KnownMap>>> {

@@ -2,9 +2,6 @@
 //! Cost: one step reads and writes a few times the rows of a parcel. Before a larger name, it also reads all its records.
 //! Invariant: at most one parcel of a move is on its way, and the source of a split keeps some names.
 
-use std::collections::BTreeSet;
-use std::ops::ControlFlow;
-
 use bytes::Bytes;
 
 use crate::apply::{Decision, Draft};
@@ -17,7 +14,7 @@ use crate::bucket_range::{
 };
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
-use crate::key::{self, BucketKey, BucketSpace, Key};
+use crate::key::BucketSpace;
 use crate::outcome::{Outcome, Refusal};
 use crate::replication;
 
@@ -130,11 +127,12 @@ fn send_parcel(
     } else {
         let Some(held) = range.names.clone() else { return Ok(false) };
         let Some(packed) = pack_edge(bucket, &held, moving, range_move, limit)? else { return Ok(false) };
-        range.names = match (range_move.edge, &packed.names.to) {
+        let kept = match (range_move.edge, &packed.names.to) {
             (Edge::Upper, _) => held.split_at(&packed.names.from).0,
             (Edge::Lower, Some(to)) => held.split_at(to).1,
             (Edge::Lower, None) => None,
         };
+        range.give_up(range_move.edge, kept, target.bucket);
         packed
     };
     let has_more = packed.next.is_some();
@@ -198,7 +196,7 @@ fn pack_edge(
     if let Goal::Entries(entries) = goal {
         count = count.min(usize::try_from(entries.saturating_sub(moving.moved_entries)).unwrap_or(usize::MAX));
     }
-    let (candidates, are_all) = names_at_edge(bucket, &window, *edge, count)?;
+    let (candidates, are_all) = query::names_at_edge(bucket.draft.view(), bucket.space, &window, *edge, count)?;
     let mut takes_window = are_all && !matches!(goal, Goal::Entries(_));
     count = candidates.len();
     loop {
@@ -254,57 +252,6 @@ fn try_to_pack(bucket: &mut BucketDraft<'_, '_>, names: NameRange, limit: Size) 
         Ok((rows, size, entries)) => Ok(Some((Packed { names, rows, entries, next: None }, size))),
         Err(Refusal::TooManyEntries { .. }) => Ok(None),
         Err(refusal) => Err(refusal.into()),
-    }
-}
-
-/// Returns up to `count` names that have rows, from the edge inwards, and whether the window has no others. Only the first
-/// is sure to have no other name before it.
-fn names_at_edge(
-    bucket: &BucketDraft<'_, '_>,
-    window: &NameRange,
-    edge: Edge,
-    count: usize,
-) -> Result<(Vec<String>, bool)> {
-    let view = bucket.draft.view();
-    let mut names = BTreeSet::new();
-    let mut are_all = true;
-    for table in bucket.space.named_rows(window) {
-        let mut keys = Vec::new();
-        let mut visit = |key: &[u8], _: &[u8]| {
-            keys.push(key::parse(key));
-            if keys.len() > count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
-        match edge {
-            Edge::Lower => view.scan(table.bounds(), &mut visit)?,
-            Edge::Upper => view.scan_reverse(table.bounds(), &mut visit)?,
-        }
-        are_all &= keys.len() <= count;
-        for key in keys {
-            names.insert(name_in(key?)?);
-        }
-    }
-    are_all &= names.len() <= count;
-    let names = match edge {
-        Edge::Lower => names.into_iter().take(count).collect(),
-        Edge::Upper => names.into_iter().rev().take(count).collect(),
-    };
-    Ok((names, are_all))
-}
-
-fn name_in(key: Key) -> Result<String> {
-    match key {
-        Key::Bucket(
-            _,
-            BucketKey::Object { key }
-            | BucketKey::Version { key, .. }
-            | BucketKey::NullVersion { key }
-            | BucketKey::LatestMarker { key }
-            | BucketKey::SourceMark { key }
-            | BucketKey::Alias { key, .. }
-            | BucketKey::Upload { key, .. }
-            | BucketKey::NameIndex { key, .. },
-        ) => Ok(key),
-        other => Err(key::out_of_place(&other)),
     }
 }
 

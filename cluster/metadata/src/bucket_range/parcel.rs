@@ -203,7 +203,7 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
         range.partial.take_if(|partial| partial.overlaps(&parcel.names));
         let joined = range.names.as_ref().map_or(parcel.names.clone(), |names| names.joined(&parcel.names));
         if !parcel.has_more {
-            range.names = Some(joined);
+            range.extend(&parcel.names);
         } else if range.names != Some(joined) {
             range.partial = Some(parcel.names.clone());
         }

@@ -1,6 +1,7 @@
 //! Queries about the ranges of a bucket, and about their messages.
 //! Cost: lists without a limit are linear in what they return.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use onggi_types::format::Record;
 use crate::bucket::{self, BucketRecord};
 use crate::bucket_range::map::RangeMapRecord;
 use crate::bucket_range::message::LinkRecord;
-use crate::bucket_range::{AnswerRecord, NameLockRecord, NameRange, RangeHomeRecord, forward};
+use crate::bucket_range::{AnswerRecord, Edge, NameLockRecord, NameRange, RangeHomeRecord, forward};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey, SystemSpace};
@@ -61,6 +62,57 @@ pub fn first_lock(view: &dyn MetadataView, space: BucketSpace) -> Result<Option<
         other => Err(key::out_of_place(&other)),
     })?;
     Ok(locks.pop())
+}
+
+/// Returns up to `count` names that have rows, from the edge inwards, and whether the window has no others. Only the first
+/// is sure to have no other name before it.
+pub fn names_at_edge(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    window: &NameRange,
+    edge: Edge,
+    count: usize,
+) -> Result<(Vec<String>, bool)> {
+    let mut names = BTreeSet::new();
+    let mut are_all = true;
+    for table in space.named_rows(window) {
+        let mut keys = Vec::new();
+        let mut visit = |key: &[u8], _: &[u8]| {
+            keys.push(key::parse(key));
+            if keys.len() > count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        match edge {
+            Edge::Lower => view.scan(table.bounds(), &mut visit)?,
+            Edge::Upper => view.scan_reverse(table.bounds(), &mut visit)?,
+        }
+        are_all &= keys.len() <= count;
+        for key in keys {
+            names.insert(name_in(key?)?);
+        }
+    }
+    are_all &= names.len() <= count;
+    let names = match edge {
+        Edge::Lower => names.into_iter().take(count).collect(),
+        Edge::Upper => names.into_iter().rev().take(count).collect(),
+    };
+    Ok((names, are_all))
+}
+
+fn name_in(key: Key) -> Result<String> {
+    match key {
+        Key::Bucket(
+            _,
+            BucketKey::Object { key }
+            | BucketKey::Version { key, .. }
+            | BucketKey::NullVersion { key }
+            | BucketKey::LatestMarker { key }
+            | BucketKey::SourceMark { key }
+            | BucketKey::Alias { key, .. }
+            | BucketKey::Upload { key, .. }
+            | BucketKey::NameIndex { key, .. },
+        ) => Ok(key),
+        other => Err(key::out_of_place(&other)),
+    }
 }
 
 /// Returns the home of the range that this key has or had. The key of a home has no such record.

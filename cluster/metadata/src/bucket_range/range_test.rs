@@ -9,7 +9,7 @@ use rows::{Name, Rows};
 
 use crate::bucket::{self, BucketSetting, Versioning};
 use crate::bucket_range::map::{MOVES_MAX, MapChange, RANGES_MAX};
-use crate::bucket_range::{Edge, Forward, Goal, NameRange, ParcelLimit, Phase, RangeChange, RangeMove, query};
+use crate::bucket_range::{Edge, Forward, Goal, Heirs, NameRange, ParcelLimit, Phase, RangeChange, RangeMove, query};
 use crate::id::{BlobId, BucketId, RequestId, UserId};
 use crate::key::BucketSpace;
 use crate::object::Compression;
@@ -161,6 +161,35 @@ fn late_changes_of_the_map_do_nothing() {
     groups.change_map(MapChange::RemoveMap { epoch: map.epoch });
     groups.change_map(MapChange::FinishMove { epoch: first.epoch, kept: None });
     assert_eq!(query::map(groups.system_view(), UserId::ROOT, groups.home.bucket).unwrap(), None);
+}
+
+#[test]
+fn a_move_raises_the_epochs_of_both_ranges_and_its_source_names_its_heir() {
+    let mut groups = Groups::new(false);
+    let home = groups.home;
+    let upper = groups.split(Edge::Upper, at("p"));
+    let lower = groups.split(Edge::Lower, at("g"));
+    let epochs = |groups: &Groups| [lower, home, upper].map(|range| groups.range(range).unwrap().bounds_epoch);
+    assert_eq!(epochs(&groups), [1, 2, 1]);
+    assert_eq!(groups.range(home).unwrap().heirs, Heirs { lower: Some(lower.bucket), upper: Some(upper.bucket) });
+
+    let merge = groups.begin_move(upper.bucket, Edge::Lower, Goal::All).unwrap();
+    groups.step(&merge);
+    groups.deliver_all();
+    assert_eq!(epochs(&groups), [1, 3, 2]);
+    assert_eq!(groups.range(home).unwrap().heirs, Heirs { lower: Some(lower.bucket), upper: None });
+    assert_eq!(groups.range(upper).unwrap().heirs, Heirs { lower: Some(home.bucket), upper: Some(home.bucket) });
+}
+
+#[test]
+fn a_split_at_the_last_name_is_one_step_of_its_source() {
+    let mut groups = Groups::new(false);
+    let home = groups.home;
+    (0..4_500).for_each(|number| groups.put_inline(&format!("{number:04}"), 10));
+    let split = groups.begin_move(home.bucket, Edge::Upper, Goal::Entries(1)).unwrap();
+    assert_eq!(groups.step(&split), Outcome::MoveStepped { more: false });
+    groups.run_move(&split);
+    assert_eq!(groups.boundaries(), ["", "4499"]);
 }
 
 #[test]

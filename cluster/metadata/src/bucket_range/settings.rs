@@ -9,7 +9,7 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket::{self, BucketRecord};
 use crate::bucket_range::recovery::Stage;
-use crate::bucket_range::{BucketRange, RangeHomeRecord, Refill};
+use crate::bucket_range::{BucketRange, Heirs, RangeHomeRecord, Refill};
 use crate::error::Result;
 use crate::field::Field;
 use crate::key::{BucketSpace, OwnerSpace};
@@ -69,6 +69,8 @@ pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCo
             BucketRange {
                 home,
                 names: None,
+                bounds_epoch: 0,
+                heirs: Heirs::default(),
                 epoch: 0,
                 moving: None,
                 locked_names: 0,

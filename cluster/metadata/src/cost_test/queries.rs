@@ -7,7 +7,7 @@ use super::trees::{SESSION, at, entry, path};
 use super::*;
 use crate::account::iam::{self, ListIdentities, Term};
 use crate::account::{self, UserRecord, person, team};
-use crate::bucket_range::{self, NameRange, SettingsCopy};
+use crate::bucket_range::{self, Edge, NameRange, SettingsCopy};
 use crate::expiry::LatestTime;
 use crate::id::{EntryId, GrantId, LinkId, NodeId, TokenId, VolumeId};
 use crate::key::{BucketSpace, SystemSpace};
@@ -296,6 +296,7 @@ fn measure_ranges(bed: &mut Bed) {
         bucket_range::query::holds(view, home.owner, &record, "key/001");
         bucket_range::query::has_lock(view, home.owner, &record, &NameRange::ALL);
         bucket_range::query::first_lock(view, home);
+        bucket_range::query::names_at_edge(view, home, &NameRange::ALL, Edge::Upper, PAGE);
         bucket_range::query::home_of(view, peer);
         bucket_range::query::home_or_own_id(view, home);
         bucket_range::query::links(view, home.owner);

@@ -60,10 +60,15 @@ impl BucketSpace {
         without_end(self.uploads_of(prefix))
     }
 
+    /// The objects with these names, in key order.
+    pub fn objects_in(self, names: &NameRange) -> KeyRange {
+        between(names, |name| self.object(name))
+    }
+
     /// Returns the rows of these object names, in each table that is stored by name and moves with its names.
     pub fn named_rows(self, names: &NameRange) -> [KeyRange; 8] {
         [
-            between(names, |name| self.object(name)),
+            self.objects_in(names),
             between(names, |name| self.versions(name).from),
             between(names, |name| self.null_version(name)),
             between(names, |name| self.latest_marker(name)),

@@ -10,7 +10,8 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 
 use crate::client::MetadataClient;
-use crate::client::ranges::{BucketRef, NameRead, Probe, RANGES_AT_ONCE};
+use crate::client::ranges::routes::RangeRoute;
+use crate::client::ranges::{Addressee, BucketRef, NameRead, Probe, RANGES_AT_ONCE, Reply};
 use crate::client::reader::{self, Answer};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, OwnerKey};
@@ -59,11 +60,15 @@ impl MetadataClient {
             for range in map.candidates(&read.name).map(|id| home.sibling(id)) {
                 if self.group_of(range.owner) != failed_group && self.inner.proposer.reaches_owner(range.owner) {
                     probes.push(async move {
-                        let Ok(Probe::Found(answer)) = self.probe(read, Some(range), Some(home.bucket)).await else {
+                        let addressee = Addressee::Routed { home: *home, route: RangeRoute::unconfirmed(range.bucket) };
+                        let Ok(Reply { probe: Probe::Found(answer), bounds }) = self.probe(read, addressee).await
+                        else {
                             return None;
                         };
                         let known = self.inner.range_maps.insert(*home, &read.bucket, map.clone());
-                        known.record_holder(&read.name, range.bucket);
+                        if let Some(bounds) = &bounds {
+                            known.learn(range.bucket, bounds);
+                        }
                         Some(answer)
                     });
                 }

@@ -1,26 +1,28 @@
-//! The maps of the divided buckets that this node has used. An outdated map only costs a read.
+//! The maps of the divided buckets that this node has used, each with the routes that it has learned since. An outdated
+//! map only costs a read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
 use crate::client::ranges::BucketRef;
+use crate::client::ranges::routes::{Bounds, RangeRoute, Routes};
 use crate::id::{BucketId, OwnerKey};
-use crate::metadata::bucket_range::Edge;
-use crate::metadata::bucket_range::map::RangeMapRecord;
+use crate::metadata::bucket_range::map::{MOVES_MAX, RangeMapRecord};
 use crate::metadata::key::BucketSpace;
 
-/// The most ranges in all cached maps. Each takes some tens of bytes, and a kibibyte at most.
+/// The most ranges in all cached maps. Each takes some tens of bytes and a name, and so do its few routes.
 const RANGES_MAX: usize = 16 * 1024;
+/// The most ranges that a lookup asks by their routes. It then asks those of the map.
+const HOPS_MAX: usize = 4;
 
 pub(super) struct KnownMap {
     pub(super) home: BucketSpace,
     /// The bucket's name, once a request has used it.
     name: Option<String>,
     pub(super) map: RangeMapRecord,
-    /// For the target of each move, the name that was found there furthest from the edge at which the move began.
-    arrived: Mutex<BTreeMap<BucketId, String>>,
+    routes: RwLock<Routes>,
 }
 
 /// The maps by the key of their home. Only buckets under a user's own key share an entry.
@@ -28,30 +30,24 @@ pub(super) struct KnownMap {
 pub(crate) struct MapCache(RwLock<BTreeMap<OwnerKey, Vec<Arc<KnownMap>>>>);
 
 impl KnownMap {
-    /// Returns the ranges that may hold a name. The target of a move comes first if the move is known to have passed the
-    /// name, so that the source is relieved of it.
-    pub(super) fn candidates(&self, name: &str) -> impl Iterator<Item = BucketId> + use<> {
-        let mut mapped = self.map.candidates(name);
-        let mut candidates = [mapped.next(), mapped.next()];
-        if candidates[1].is_some_and(|target| self.has_arrived(target, name)) {
-            candidates.reverse();
-        }
-        candidates.into_iter().flatten()
-    }
-
-    /// Notes which range has answered for a name.
-    pub(super) fn record_holder(&self, name: &str, range: BucketId) {
-        if self.map.candidates(name).nth(1) == Some(range) && !self.has_arrived(range, name) {
-            self.arrived.lock().insert(range, name.to_owned());
+    /// Returns the range to ask for a name, after the ranges in `asked` have refused it. The ranges that the map names come
+    /// last, so that a wrong route cannot hide them.
+    pub(super) fn next_route(&self, name: &str, asked: &[BucketId]) -> Option<RangeRoute> {
+        let learned = self.routes.read().find(name);
+        match learned {
+            Some(route) if asked.len() < HOPS_MAX && !asked.contains(&route.range) => Some(route),
+            _ => self.map.candidates(name).find(|range| !asked.contains(range)).map(RangeRoute::unconfirmed),
         }
     }
 
-    fn has_arrived(&self, target: BucketId, name: &str) -> bool {
-        let Some(range_move) = self.map.moves.iter().find(|each| each.target == target) else { return false };
-        self.arrived.lock().get(&target).is_some_and(|furthest| match range_move.edge {
-            Edge::Lower => name <= furthest.as_str(),
-            Edge::Upper => name >= furthest.as_str(),
-        })
+    pub(super) fn learn(&self, range: BucketId, bounds: &Bounds) {
+        self.routes.write().learn(range, bounds);
+    }
+
+    /// Returns whether the map has so many more routes than ranges that it has to be read again. Each move in progress adds
+    /// up to two routes.
+    pub(super) fn is_outgrown(&self) -> bool {
+        self.routes.read().count() > 2 * (self.map.ranges.len() + MOVES_MAX)
     }
 
     fn is_of(&self, bucket: &BucketRef) -> bool {
@@ -67,21 +63,25 @@ impl MapCache {
         self.0.read().get(&bucket.owner())?.iter().find(|known| known.is_of(bucket)).cloned()
     }
 
-    /// Stores the map that was read for a request to `bucket`.
+    /// Stores the map that was read for a request to `bucket`. If the map is unchanged, its routes stay.
     pub(super) fn insert(&self, home: BucketSpace, bucket: &BucketRef, map: RangeMapRecord) -> Arc<KnownMap> {
         let mut maps = self.0.write();
         if maps.values().flatten().map(|known| known.map.ranges.len()).sum::<usize>() > RANGES_MAX {
             maps.clear();
         }
         let entry = maps.entry(home.owner).or_default();
+        let earlier = entry.iter().find(|known| known.home == home);
         let name = match bucket {
             BucketRef::Name { name, .. } => Some(name.clone()),
-            BucketRef::Id(_) => entry.iter().find(|known| known.home == home).and_then(|known| known.name.clone()),
+            BucketRef::Id(_) => earlier.and_then(|known| known.name.clone()),
         };
-        let same_map = entry.iter().find(|known| known.home == home && known.map == map);
-        let arrived = Mutex::new(same_map.map(|known| known.arrived.lock().clone()).unwrap_or_default());
+        let routes = match earlier {
+            Some(known) if known.map == map && known.name == name => return known.clone(),
+            Some(known) if known.map == map => known.routes.read().clone(),
+            _ => Routes::from(&map),
+        };
         entry.retain(|known| known.home != home && !known.is_of(bucket));
-        let known = Arc::new(KnownMap { home, name, map, arrived });
+        let known = Arc::new(KnownMap { home, name, map, routes: RwLock::new(routes) });
         entry.push(known.clone());
         known
     }
@@ -100,31 +100,62 @@ impl MapCache {
 
 #[cfg(test)]
 mod tests {
-    use super::MapCache;
+    use std::sync::Arc;
+
+    use super::{KnownMap, MapCache};
+    use crate::client::ranges::routes::tests::bounds;
     use crate::id::{BucketId, UserId};
     use crate::metadata::bucket_range::map::RangeMapRecord;
-    use crate::metadata::bucket_range::{Edge, Goal, RangeMove};
+    use crate::metadata::bucket_range::{Edge, Goal, Heirs, RangeMove};
     use crate::metadata::key::BucketSpace;
 
-    #[test]
-    fn the_target_of_a_move_is_asked_first_for_the_names_that_the_move_has_passed() {
-        let home = BucketSpace::for_user(UserId::ROOT, BucketId(1));
-        let source = home.bucket;
-        let target = BucketId::spread(1);
-        for (edge, passed, ahead) in [(Edge::Upper, "t", "c"), (Edge::Lower, "c", "t")] {
-            let range_move = RangeMove { epoch: 1, source, target, edge, goal: Goal::Entries(9) };
-            let map = RangeMapRecord { epoch: 1, moves: vec![range_move], ..RangeMapRecord::whole(source) };
-            let cache = MapCache::default();
-            let known = cache.insert(home, &home.into(), map.clone());
-            assert!(known.candidates(passed).eq([source, target]));
+    const SOURCE: BucketId = BucketId(1);
+    const TARGET: BucketId = BucketId(2);
 
-            known.record_holder("m", target);
-            known.record_holder(passed, target);
-            known.record_holder(ahead, source);
-            let reloaded = cache.insert(home, &home.into(), map);
-            assert!(reloaded.candidates("m").eq([target, source]));
-            assert!(reloaded.candidates(passed).eq([target, source]));
-            assert!(reloaded.candidates(ahead).eq([source, target]));
+    /// Stores the map of a bucket during its first split.
+    fn read_map(cache: &MapCache) -> Arc<KnownMap> {
+        let home = BucketSpace::for_user(UserId::ROOT, SOURCE);
+        let split = RangeMove { epoch: 1, source: SOURCE, target: TARGET, edge: Edge::Upper, goal: Goal::Entries(9) };
+        cache.insert(
+            home,
+            &home.into(),
+            RangeMapRecord { epoch: 1, moves: vec![split], ..RangeMapRecord::whole(SOURCE) },
+        )
+    }
+
+    /// Returns the ranges that a lookup asks if all of them refuse the name.
+    fn asked(known: &KnownMap, name: &str) -> Vec<BucketId> {
+        let mut asked = Vec::new();
+        while let Some(route) = known.next_route(name, &asked) {
+            asked.push(route.range);
         }
+        asked
+    }
+
+    #[test]
+    fn moved_names_go_straight_to_the_target_also_after_the_same_map_is_read_again() {
+        let cache = MapCache::default();
+        read_map(&cache).learn(SOURCE, &bounds(1, "", Some("m"), Heirs { lower: None, upper: Some(TARGET) }));
+        let known = read_map(&cache);
+        assert_eq!(asked(&known, "t"), [TARGET, SOURCE]);
+        assert_eq!(asked(&known, "c"), [SOURCE, TARGET]);
+    }
+
+    #[test]
+    fn a_wrong_route_does_not_hide_the_ranges_of_the_map() {
+        let known = read_map(&MapCache::default());
+        let ended = BucketId(9);
+        known.learn(ended, &bounds(1, "m", None, Heirs::default()));
+        assert_eq!(asked(&known, "t"), [ended, SOURCE, TARGET]);
+    }
+
+    #[test]
+    fn a_map_is_outgrown_after_many_splits() {
+        let known = read_map(&MapCache::default());
+        for number in 10..20 {
+            assert!(!known.is_outgrown());
+            known.learn(BucketId(number), &bounds(1, &number.to_string(), None, Heirs::default()));
+        }
+        assert!(known.is_outgrown());
     }
 }

@@ -6,6 +6,7 @@ use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, delete_of, lar
 use crate::error::ErrorKind;
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::bucket::{BucketSetting, Versioning};
+use crate::metadata::bucket_range::{Edge, Goal};
 use crate::metadata::command::Change;
 use crate::metadata::object::command::{DeleteObject, WriteCondition};
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -40,6 +41,29 @@ async fn a_node_with_an_outdated_map_finds_every_name() {
     assert_written(&reader.commit_put(bucket.home, "c", content).await);
     assert_eq!(lister.find("c").await.space(), newest);
     assert_eq!(lister.get("c").await, large());
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_an_outdated_map_follows_the_ranges_without_the_system_group() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let upper = bucket.split("g").await;
+    let with_old_map = bucket.through(nodes.on(NodeId(2)));
+    assert_eq!(with_old_map.find("z").await.space(), upper);
+    let child = bucket.split("m").await;
+    let grandchild = bucket.split("t").await;
+    let first =
+        bucket.home.sibling(bucket.move_names(bucket.home, Edge::Lower, Goal::Boundary("c".into())).await.target);
+
+    for node in ALL {
+        nodes.on(node).groups().find(GroupId::SYSTEM).unwrap().stop().await;
+    }
+    let metadata = with_old_map.cluster.metadata();
+    until("no map can be read", async || metadata.range_map(bucket.home).await.is_err()).await;
+    for (name, range) in [("z", grandchild), ("m", child), ("g", upper), ("a", first), ("c", bucket.home)] {
+        assert_eq!(with_old_map.find(name).await.space(), range, "{name}");
+    }
     stop_all(nodes).await;
 }
 
