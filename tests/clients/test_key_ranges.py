@@ -16,11 +16,13 @@ import requests
 from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import Cluster
+from drive_user import administer
 from endpoint import Endpoint
 from payload import KIB, MIB, PART_BYTES_MIN
 from released import OWN_KEY, client, look_into
 from test_iam import code_of
 from test_iam_limits import enable_versioning
+from test_named_keys import BINARY, start
 from test_replication import wait_until
 
 SETTINGS = ["cluster.range_entries_max=0", "s3.lifecycle_day=2s", "notifications.allowed_networks=127.0.0.0/8"]
@@ -142,6 +144,34 @@ def test_an_operator_lists_splits_and_merges(clients, admin):
         assert message in refusal(admin, "bucket", *command), command
     assert run("merge", "--at", "e") == [("", escape, 6, 30), (escape, None, 2, 10)]
     assert run("merge", "--at", escape) == [("", None, 8, 40)]
+
+
+def test_a_range_with_ascending_names_is_cut_at_its_end(stack, tmp_path):
+    settings = ["cluster.range_entries_max=600", "cluster.group_entries_max=10000", "cluster.range_check_interval=50ms"]
+    server = start(stack, tmp_path / "server", *settings)
+    s3, keys = server.endpoint.boto3(), []
+    s3.create_bucket(Bucket="log")
+
+    def append(count):
+        for _ in range(count):
+            keys.append(f"{len(keys):04}")
+            s3.put_object(Bucket="log", Key=keys[-1], Body=keys[-1].encode())
+
+    def sizes():
+        """Returns the objects of each range, or nothing during a move."""
+        found = json.loads(administer(BINARY, server, "--json", "bucket", "ranges", "log"))
+        return [] if found["moves"] else [each["objects"] for each in found["ranges"]]
+
+    append(601)
+    wait_until("the bucket is halved", lambda: sizes() == [301, 300])
+    while len(sizes()) == 2:
+        assert len(keys) < 880, "the last range is about to be halved"
+        append(20)
+    wait_until("the last range is cut", lambda: len(sizes()) == 3)
+    # The last range has one name, and those that were written before the test has seen the cut.
+    assert sizes()[-1] <= 21 and sum(sizes()) == len(keys)
+    assert listed(s3, "log") == keys
+    assert [read(s3, "log", key).decode() for key in keys[-30:]] == keys[-30:]
 
 
 def test_a_boundary_stays_text_in_a_terminal(cluster, clients, admin):

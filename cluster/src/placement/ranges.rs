@@ -3,6 +3,7 @@
 //! moves out, after `placer` has found a group for a new range.
 //! Cost: one record for each owner key of a group that has changed, and the buckets of keys that are large, busy or divided.
 
+mod growth;
 mod history;
 mod placer;
 mod policy;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use crate::blocking;
 use crate::client::Route;
 use crate::client::placement::Placement;
+use crate::client::ranges::InRange;
 use crate::error::Result;
 use crate::id::{GroupId, OwnerKey};
 use crate::metadata::bucket::{self, Counters, OwnerRecord, Versioning};
@@ -31,6 +33,7 @@ use crate::metadata::{backup, spread};
 use crate::placement::NodeComponents;
 use crate::placement::load::entries;
 use crate::placement::mover::is_divisible_for_work;
+use crate::placement::ranges::growth::Growth;
 use crate::placement::ranges::history::History;
 use crate::placement::ranges::policy::{Action, Capacity, Measured};
 use crate::raft::Group;
@@ -141,7 +144,7 @@ impl RangeBalancer {
         for range in ranges {
             let mut history = earlier.remove(&range.space).unwrap_or_default();
             let now = Instant::now();
-            let measured = Measured {
+            let mut measured = Measured {
                 is_group_divisible,
                 bucket_entries: history.bucket_entries(now).max(entries(&range.counters)),
                 ..measure(check, &range, operations.get(&range.space.owner).copied().unwrap_or(0))
@@ -150,6 +153,9 @@ impl RangeBalancer {
             if let Some(busy) = &mut history.busy {
                 let (writes, names) = writes_to(&range, &sample);
                 busy.add_writes(writes, names);
+            }
+            if let Err(error) = self.measure_growth(group, &range, &mut measured, &mut history).await {
+                tracing::debug!(group = group.id().0, %error, "cannot measure the growth of a key range");
             }
             if let Err(error) = self.move_if_due(check, &range, measured, &mut history).await {
                 tracing::debug!(group = group.id().0, %error, "cannot split or merge a key range");
@@ -185,6 +191,37 @@ impl RangeBalancer {
         Ok(())
     }
 
+    /// If the range has grown enough, finds out whether its names ascend, and then how large the other ranges are.
+    async fn measure_growth(
+        &self,
+        group: &Group,
+        range: &StoredRange,
+        measured: &mut Measured,
+        history: &mut History,
+    ) -> Result<()> {
+        let is_measured = history.growth.as_ref().is_some_and(|growth| !growth.is_outdated(measured.objects));
+        if is_measured || !self.limits.may_soon_be_cut(measured) {
+            return Ok(());
+        }
+        let view = group.local_view()?;
+        let space = range.space;
+        let names = range.names.clone();
+        let earlier = history.growth.take();
+        let measure = move || -> Result<(bool, Growth)> {
+            let now = Growth::measure(&view, space, &names)?;
+            Ok((earlier.map_or(Ok(false), |earlier| earlier.has_ascended(&view, space, &now))?, now))
+        };
+        let (has_ascended, growth) = blocking::run("measure the growth of a key range", measure).await?;
+        history.growth = Some(growth);
+        if has_ascended && let Some(ranges) = self.entries_by_range(range.home).await? {
+            let is_before =
+                |other: &&InRange<u64>| other.names().is_some_and(|names| names.to.as_ref() == Some(&range.names.from));
+            measured.ascends_after = ranges.iter().find(is_before).map(|before| before.found);
+            measured.bucket_entries = ranges.iter().map(|each| each.found).sum();
+        }
+        Ok(())
+    }
+
     async fn move_if_due(
         &self,
         check: &mut Check,
@@ -205,7 +242,8 @@ impl RangeBalancer {
             return Ok(());
         }
         if matches!(action, Some(Action::Spread(_))) && map.ranges.len() > 1 {
-            let Some(bucket_entries) = self.bucket_entries(range.home).await? else { return Ok(()) };
+            let Some(ranges) = self.entries_by_range(range.home).await? else { return Ok(()) };
+            let bucket_entries = ranges.iter().map(|each| each.found).sum();
             history.record_bucket_entries(bucket_entries, self.limits.check_interval, now);
             measured.bucket_entries = bucket_entries;
             action = policy::decide(&self.limits, &check.capacity, &measured, history, now);
@@ -244,11 +282,13 @@ impl RangeBalancer {
         Ok(())
     }
 
-    /// Returns the entries of all ranges, or `None` if the bucket is gone.
-    async fn bucket_entries(&self, home: BucketSpace) -> Result<Option<u64>> {
-        let read =
-            self.parts.metadata.read_ranges(home, |view, owner, range| bucket::query::counters(view, owner, range.id));
-        Ok(read.await?.map(|all| all.ranges.iter().map(|range| entries(&range.found)).sum()))
+    /// Returns the entries of each range, or `None` if the bucket is gone.
+    async fn entries_by_range(&self, home: BucketSpace) -> Result<Option<Vec<InRange<u64>>>> {
+        let read = self
+            .parts
+            .metadata
+            .read_ranges(home, |view, owner, range| Ok(entries(&bucket::query::counters(view, owner, range.id)?)));
+        Ok(read.await?.map(|all| all.ranges))
     }
 
     /// Returns the neighbours of a range that take part in no move, with their entries.

@@ -54,8 +54,9 @@ section! {
         /// How long a group must exceed `group_operations_max` before it is split.
         split_after: Duration = Duration::from_secs(10 * 60);
         /// Maximum number of object versions, delete markers and uploads in one key range of a bucket. A larger range
-        /// is split in two. With several disks, a bucket is already split at a fiftieth of `group_entries_max` or
-        /// `group_operations_max`, until all disks share it. 0 turns automatic splits and merges of ranges off.
+        /// is split in two, and one with ascending names may be cut at half this size. With several disks, a bucket is
+        /// already split at a fiftieth of `group_entries_max` or `group_operations_max`, until all disks share it. 0 turns
+        /// automatic splits and merges of ranges off.
         range_entries_max: u64 = 5_000_000;
         /// How often key ranges are checked for splits and merges. A range is merged when it has been nearly empty and
         /// idle for 60 checks.

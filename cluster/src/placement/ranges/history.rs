@@ -1,11 +1,13 @@
 //! What the leader remembers of a key range from one check to the next: for how long it has been busy or idle, which
-//! name divides its writes, and which moves have failed. A new leader begins without a history, which only delays it.
+//! name divides its writes, where it grows, and which moves have failed. A new leader begins without a history, which only
+//! delays it.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::metadata::bucket_range::{Edge, NameRange};
+use crate::placement::ranges::growth::Growth;
 use crate::placement::ranges::policy::{Measured, RangeLimits};
 use crate::raft::work::SMALLER_HALF_DIVISOR;
 use crate::raft::write_sample::SAMPLE_NAMES_MAX;
@@ -21,9 +23,10 @@ const OPERATIONS_PER_WRITE_MAX: u128 = 8;
 
 #[derive(Default)]
 pub(super) struct History {
-    /// The names of the range at the last check. Its load and its attempts only count while these stay the same.
+    /// The names of the range at the last check. Its load, growth and attempts only count while these stay the same.
     names: Option<NameRange>,
     pub(super) busy: Option<BusyPeriod>,
+    pub(super) growth: Option<Growth>,
     /// Since when the range has been nearly empty and idle.
     pub(super) emptied_since: Option<Instant>,
     /// Whether the range is known to have had any entry.
@@ -52,6 +55,7 @@ impl History {
         if self.names.as_ref() != Some(names) {
             self.names = Some(names.clone());
             self.busy = None;
+            self.growth = None;
             self.attempts = 0;
             self.next_attempt = None;
         }

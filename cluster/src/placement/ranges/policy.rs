@@ -23,7 +23,10 @@ const RANGE_GROUPS_PER_DISK_MAX: usize = GROUPS_PER_NODE_MAX / 2;
 /// A range with fewer objects is only split if it exceeds its limit.
 const OBJECTS_MIN: u64 = 64;
 
-/// A range is nearly empty with 1/N of the entries at which it can first be split.
+/// The goal of a split that leaves the new range only the last name, and all names that follow it later.
+const LAST_NAME: Goal = Goal::Entries(1);
+
+/// A range is nearly empty with 1/N of the entries at which it can first be halved.
 const NEARLY_EMPTY_DIVISOR: u64 = 16;
 
 /// A range is merged when it has been nearly empty and idle for this many checks, which by default are ten minutes.
@@ -70,11 +73,14 @@ pub(super) struct Measured {
     /// The entries of the whole bucket, as far as they are known.
     pub(super) bucket_entries: u64,
     pub(super) bucket_ranges: usize,
+    /// The entries of the range before this one, if this check has found that the names ascend. `bucket_entries` is then
+    /// current.
+    pub(super) ascends_after: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// The range exceeds its limit.
+    /// The range exceeds its limit, or is cut at its end.
     Split(Goal),
     /// More disks should share the bucket. This rests on `Measured::bucket_entries`.
     Spread(Goal),
@@ -83,9 +89,14 @@ pub(super) enum Action {
 }
 
 impl RangeLimits {
-    /// Returns the most entries that a range can have without being split for its size.
+    /// Returns the most entries that a range can have without being halved for its size.
     pub(super) fn smallest_limit(&self) -> u64 {
         self.entries_max.min(self.early_entries())
+    }
+
+    /// Returns whether a range would soon be cut at its end if its names ascended. An undivided bucket never is.
+    pub(super) fn may_soon_be_cut(&self, range: &Measured) -> bool {
+        range.bucket_ranges > 1 && range.entries > self.early_entries() / 4
     }
 
     fn early_entries(&self) -> u64 {
@@ -178,11 +189,29 @@ pub(super) fn decide(
     if history.emptied_since.is_some_and(|since| now.duration_since(since) >= merge_after) {
         return Some(Action::Merge);
     }
-    if !capacity.may_add_group || range.objects < OBJECTS_MIN {
-        return None;
+    if capacity.may_add_group && range.objects >= OBJECTS_MIN {
+        let for_load = goal_for_load(limits, capacity, range, history, now);
+        if let Some(goal) = for_load.or_else(|| goal_for_size(limits, capacity, range, history)) {
+            return Some(Action::Spread(goal));
+        }
     }
-    let for_load = goal_for_load(limits, capacity, range, history, now);
-    for_load.or_else(|| goal_for_size(limits, capacity, range, history)).map(Action::Spread)
+    // After a failed attempt, the next split may be at the other edge.
+    (history.attempts == 0 && is_cut_at_end(limits, capacity, range)).then_some(Action::Split(LAST_NAME))
+}
+
+/// A range with ascending names is cut at its end once it and the range before it would be halved if they were one. That
+/// leaves about the same ranges as halving, and moves only one name. If old objects expire so soon that halving would make no
+/// further range, the range before has emptied, so there is no cut either.
+fn is_cut_at_end(limits: &RangeLimits, capacity: &Capacity, range: &Measured) -> bool {
+    let Some(entries_before) = range.ascends_after else { return false };
+    let joined = Measured { entries: range.entries + entries_before.min(range.entries), ..*range };
+    // The cut gets a group, which a small `entries_max` is not worth.
+    let is_for_limit = joined.entries > limits.entries_max.max(limits.early_entries());
+    is_for_limit || is_split_early(limits, capacity, &joined)
+}
+
+fn is_split_early(limits: &RangeLimits, capacity: &Capacity, range: &Measured) -> bool {
+    capacity.may_split_early && range.entries > limits.early_entries() && range.has_large_share(capacity.disks)
 }
 
 fn goal_for_load(
@@ -208,7 +237,7 @@ fn goal_for_load(
 }
 
 fn goal_for_size(limits: &RangeLimits, capacity: &Capacity, range: &Measured, history: &History) -> Option<Goal> {
-    if !capacity.may_split_early || range.entries <= limits.early_entries() || !range.has_large_share(capacity.disks) {
+    if !is_split_early(limits, capacity, range) {
         return None;
     }
     // In a range that grows fast, half of the present entries are less than half by the time they have moved.
