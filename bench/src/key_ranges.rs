@@ -1,10 +1,11 @@
-//! Measures one bucket with random keys that is divided into key ranges: how evenly it uses a cluster or the hard disks
-//! of one machine, and what clients see of a split.
+//! Measures one bucket that is divided into key ranges: how evenly it uses a cluster or the hard disks of one machine, what
+//! clients see of a split, and what its splits cost if its names ascend.
 //! Owns: the loads, the scaled limits, and when the ranges count as settled.
 //! Does not own: processes (`cluster::nodes`, `disks::server`), model disks (`hard_disks`), clients (`cluster::writers`).
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -40,6 +41,8 @@ pub enum KeyRangesCommand {
     Balance(BalanceOptions),
     /// Measure the waits of PUTs on three machines before a split, during it, and during the merge that undoes it.
     Split(SplitOptions),
+    /// Measure the cost of filling the bucket with ascending names on three machines, including its automatic splits.
+    Ascending(AscendingOptions),
     /// Measure how many of the bucket's small reads each model hard disk of one machine serves. Needs root.
     HardDisks(HardDisksOptions),
 }
@@ -103,6 +106,22 @@ pub struct SplitOptions {
 }
 
 #[derive(clap::Args)]
+pub struct AscendingOptions {
+    /// The `onggi` binary to run.
+    #[arg(long)]
+    binary: PathBuf,
+    /// Directory for the data of all machines, on one disk.
+    #[arg(long, default_value = ".")]
+    folder: PathBuf,
+    /// Objects of 4 KiB that are stored.
+    #[arg(long, default_value_t = 600_000)]
+    objects: u64,
+    /// Setting of Onggi, as SECTION.KEY=VALUE; may be repeated.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+}
+
+#[derive(clap::Args)]
 pub struct HardDisksOptions {
     #[command(flatten)]
     common: CommonOptions,
@@ -134,6 +153,7 @@ pub async fn run(command: &KeyRangesCommand) -> anyhow::Result<Figures> {
     match command {
         KeyRangesCommand::Balance(options) => balance(options, &mut figures).await?,
         KeyRangesCommand::Split(options) => split(options, &mut figures).await?,
+        KeyRangesCommand::Ascending(options) => ascending(options, &mut figures).await?,
         KeyRangesCommand::HardDisks(options) => until_signal(hard_disks(options, &mut figures)).await?,
     }
     Ok(figures)
@@ -204,6 +224,26 @@ async fn split(options: &SplitOptions, figures: &mut Figures) -> anyhow::Result<
     check(&endpoints, &runs, figures).await
 }
 
+async fn ascending(options: &AscendingOptions, figures: &mut Figures) -> anyhow::Result<()> {
+    let nodes = Nodes::temporary(&options.binary, &options.folder, COPIES, COPIES, &options.settings).await?;
+    let endpoints = nodes.root_endpoints()?;
+    let load = Load { numbers: next_number, ..random_puts(CLIENTS_PER_NODE * COPIES) };
+    let filled = fill(&endpoints, &load, options.objects, figures).await?;
+    Store::Cluster(&nodes).settle(figures).await?;
+    let objects = filled.objects() as f64;
+    figures.add_and_print(
+        "for each object: processor time of all machines",
+        1e6 * nodes.cpu_seconds()? / objects,
+        "µs",
+    );
+    let mut written_bytes = 0;
+    for node in 0..COPIES {
+        written_bytes += nodes.counters(node)?.write_bytes;
+    }
+    figures.add_and_print("  written to all disks", written_bytes as f64 / 1024.0 / objects, "KiB");
+    check(&endpoints, &[filled], figures).await
+}
+
 async fn hard_disks(options: &HardDisksOptions, figures: &mut Figures) -> anyhow::Result<()> {
     let binary = &options.common.binary;
     let binary = binary.canonicalize().with_context(|| format!("find {}", binary.display()))?;
@@ -245,7 +285,12 @@ async fn hard_disks(options: &HardDisksOptions, figures: &mut Figures) -> anyhow
 
 fn random_puts(clients: usize) -> Load {
     let paths = Arc::new(|number: u64| format!("/{BUCKET}/{number:016x}"));
-    Load { clients, pause: Duration::ZERO, reads: false, paths }
+    Load { clients, pause: Duration::ZERO, reads: false, numbers: rand::random, paths }
+}
+
+fn next_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 /// Creates the bucket, and stores so many objects.

@@ -135,7 +135,7 @@ async fn fill(nodes: &mut Nodes, count: u64) -> anyhow::Result<Filled> {
     let mut bucket = Bucket::on_last(nodes).await?;
     bucket.send(Method::PUT, "", "", Bytes::new()).await?;
     let paths = Arc::new(|number: u64| format!("/{BUCKET}/first/{number:016x}"));
-    let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, paths };
+    let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, numbers: rand::random, paths };
     let first = Writers::start(&nodes.root_endpoints()?, &load);
     first.wait_for_objects(PURGED_ENTRIES).await;
     first.stop().await?;
@@ -270,7 +270,7 @@ async fn check(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::
 /// Returns a load of PUTs of new keys, each of which sorts right after a random key of the fill.
 fn puts(count: u64, clients: usize, pause: Duration) -> Load {
     let paths = Arc::new(move |number: u64| format!("/{BUCKET}/{}.{number:016x}", objects::key(number % count)));
-    Load { clients, pause, reads: false, paths }
+    Load { clients, pause, reads: false, numbers: rand::random, paths }
 }
 
 fn report_latencies(figures: &mut Figures, label: &str, mut times: Vec<Duration>) {

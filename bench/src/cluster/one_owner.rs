@@ -68,7 +68,8 @@ pub async fn run(options: &OneOwnerOptions) -> anyhow::Result<Figures> {
         client.document(Request { method: Method::PUT, path: &path, query: "", body: Bytes::new() }).await?;
     }
     let paths = Arc::new(move |number: u64| format!("/bucket-{}/{number:016x}", number % buckets));
-    let load = Load { clients: CLIENTS_PER_NODE * count, pause: Duration::ZERO, reads: true, paths };
+    let load =
+        Load { clients: CLIENTS_PER_NODE * count, pause: Duration::ZERO, reads: true, numbers: rand::random, paths };
     let period = Duration::from_secs(options.seconds);
 
     let before = measure(&nodes, &load, period, "before", &mut figures).await?;

@@ -23,7 +23,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 const READERS: usize = 16;
 
-/// Gives each random number a path of its own.
+/// Gives each number a path of its own.
 pub type Paths = Arc<dyn Fn(u64) -> String + Send + Sync>;
 
 #[derive(Clone)]
@@ -33,6 +33,8 @@ pub struct Load {
     pub pause: Duration,
     /// Whether each PUT is followed by a GET of one of the client's objects.
     pub reads: bool,
+    /// Returns the number of the next object.
+    pub numbers: fn() -> u64,
     pub paths: Paths,
 }
 
@@ -156,7 +158,7 @@ pub fn quantile_ms(times: &[Duration], quantile: f64) -> f64 {
 async fn write(mut connection: Connection, load: Load, shared: Arc<Shared>) -> anyhow::Result<WriterStats> {
     let mut stats = WriterStats::default();
     while !shared.stop.load(Ordering::Relaxed) {
-        let number: u64 = rand::random();
+        let number = (load.numbers)();
         let path = (load.paths)(number);
         connection.send_with_retries(Method::PUT, &path, body(number, BODY_BYTES), &mut stats).await?;
         stats.numbers.push(number);

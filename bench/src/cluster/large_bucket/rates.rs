@@ -148,7 +148,7 @@ impl Store<'_> {
         let count = self.objects;
         // Each new key sorts right after a random key of the fill.
         let paths = Arc::new(move |number: u64| format!("/{bucket}/{}.{number:016x}", objects::key(number % count)));
-        let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, paths };
+        let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, numbers: rand::random, paths };
         let writers = Writers::start(&self.nodes.root_endpoints()?[self.node()..], &load);
         sleep(PUT_TIME).await;
         Ok(writers.stop().await?.objects())
