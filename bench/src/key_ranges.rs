@@ -114,7 +114,7 @@ pub struct AscendingOptions {
     #[arg(long, default_value = ".")]
     folder: PathBuf,
     /// Objects of 4 KiB that are stored.
-    #[arg(long, default_value_t = 600_000)]
+    #[arg(long, default_value_t = 500_000)]
     objects: u64,
     /// Setting of Onggi, as SECTION.KEY=VALUE; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
