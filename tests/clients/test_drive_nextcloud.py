@@ -72,13 +72,28 @@ class SyncClient:
         process.kill()
         process.wait()
         forget_errors(folder)
+        remove_unrecorded_downloads(folder)
+
+
+def open_journal(folder):
+    (journal,) = folder.glob(".*sync_*.db")
+    return closing(sqlite3.connect(journal))
 
 
 def forget_errors(folder):
     """After an error the client would skip the file for a while, unless its user asks it to try again."""
-    (journal,) = folder.glob(".*sync_*.db")
-    with closing(sqlite3.connect(journal)) as database, database:
-        database.execute("DELETE FROM blacklist")
+    with open_journal(folder) as journal, journal:
+        journal.execute("DELETE FROM blacklist")
+
+
+def remove_unrecorded_downloads(folder):
+    """The client creates a temporary file, records it in its journal, and only then sends the GET. If it is killed between
+    the first two steps, it never looks at that file again."""
+    with open_journal(folder) as journal:
+        recorded = {folder / name for (name,) in journal.execute("SELECT tmpfile FROM downloadinfo")}
+    for file in set(folder.rglob(".*.~*")) - recorded:
+        assert file.stat().st_size == 0, f"{file} has bytes from the server"
+        file.unlink()
 
 
 def files(folder):
