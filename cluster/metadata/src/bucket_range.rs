@@ -94,7 +94,7 @@ pub struct BucketRange {
     /// Where a lookup continues if its name lies outside `names`.
     pub heirs: Heirs,
     /// The epoch of the last move that began here.
-    pub epoch: u64,
+    pub move_epoch: u64,
     pub moving: Option<Moving>,
     /// The number of rows in `name_lock`. Requests look for a lock only if there is any.
     pub locked_names: u32,
@@ -114,7 +114,7 @@ impl BucketRange {
             names: Some(NameRange::ALL),
             bounds_epoch: 0,
             heirs: Heirs::default(),
-            epoch: 0,
+            move_epoch: 0,
             moving: None,
             locked_names: 0,
             shared: SharedState { version: 1, ..SharedState::default() },

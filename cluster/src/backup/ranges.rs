@@ -108,7 +108,7 @@ impl Backups {
             if let Some(settings) = self.metadata.read(Route::Owner(home.owner), read).await? {
                 self.change_range(source.owner, RangeChange::AdoptSettings { bucket, settings }).await?;
             }
-            let step = self.stop_move(home, bucket, range.epoch).await?;
+            let step = self.stop_move(home, bucket, range.move_epoch).await?;
             loop {
                 self.metadata.deliver_messages(source.owner, target.owner).await?;
                 match self.metadata.commit_range(source.owner, step.clone()).await? {
@@ -151,7 +151,7 @@ impl Backups {
         for (&bucket, range) in ranges {
             let owner = home.sibling(bucket).owner;
             if range.moving.is_some() {
-                let step = self.stop_move(home, bucket, range.epoch).await?;
+                let step = self.stop_move(home, bucket, range.move_epoch).await?;
                 self.change_range(owner, step).await?;
             }
             // A name is still partial here only if a recovery without a majority has lost its move.
@@ -198,7 +198,7 @@ fn rebuilt_map(home: BucketSpace, ranges: &Ranges) -> RangeMapRecord {
             "the cluster of the backup had lost key ranges of a bucket; requests for their names fail"
         );
     }
-    let epoch = ranges.values().map(|range| range.epoch).max().unwrap_or(0) + 1;
+    let epoch = ranges.values().map(|range| range.move_epoch).max().unwrap_or(0) + 1;
     let mut mapped: Vec<MappedRange> = Vec::new();
     for (&id, range) in ranges {
         mapped.extend(range.names.as_ref().map(|names| MappedRange { from: names.from.clone(), id, epoch }));

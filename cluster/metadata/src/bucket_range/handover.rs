@@ -39,7 +39,7 @@ pub(super) fn step(
     };
     let mut bucket = BucketDraft::open_objects(draft, owner, range_move.source)?;
     let mut range = range_for_move(&bucket, home, range_move.epoch);
-    if range.epoch != range_move.epoch {
+    if range.move_epoch != range_move.epoch {
         return Ok(Outcome::MoveStepped { more: false });
     }
     let Some(mut moving) = range.moving.take() else { return Ok(Outcome::MoveStepped { more: false }) };
@@ -72,7 +72,7 @@ pub(super) fn stop(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId, ep
     let mut bucket = BucketDraft::open_objects(draft, space.owner, space.bucket)?;
     let mut range = range_for_move(&bucket, home, epoch);
     if let Some(moving) = &mut range.moving
-        && range.epoch == epoch
+        && range.move_epoch == epoch
         && !matches!(moving.phase, Phase::Clearing { .. })
     {
         match &mut moving.remainder {
@@ -87,8 +87,8 @@ pub(super) fn stop(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId, ep
 /// Returns the state of the range, in which the move has begun if its epoch is new.
 fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> BucketRange {
     let mut range = bucket.record.range.as_deref().cloned().unwrap_or_else(|| BucketRange::whole(home));
-    if epoch > range.epoch {
-        range.epoch = epoch;
+    if epoch > range.move_epoch {
+        range.move_epoch = epoch;
         // Only a recovery without a majority lets a name stay partial after its move. The range keeps what it has of it.
         if let Some(partial) = range.partial.take() {
             range.extend(&partial);

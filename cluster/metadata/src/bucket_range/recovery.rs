@@ -123,7 +123,7 @@ pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair:
             if range.moving.is_some() {
                 return Err(Refusal::RangeBusy.into());
             }
-            range.epoch = range.epoch.max(*epoch);
+            range.move_epoch = range.move_epoch.max(*epoch);
             for added in range.partial.take().iter().chain(names) {
                 range.extend(added);
             }

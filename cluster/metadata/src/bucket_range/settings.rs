@@ -71,7 +71,7 @@ pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCo
                 names: None,
                 bounds_epoch: 0,
                 heirs: Heirs::default(),
-                epoch: 0,
+                move_epoch: 0,
                 moving: None,
                 locked_names: 0,
                 shared,

@@ -143,7 +143,7 @@ impl MetadataClient {
         };
         let is_merge = range_move.goal == Goal::All;
         let kept = match self.read(Route::Owner(source.owner), read).await? {
-            (Some(range), _) if range.epoch == range_move.epoch => range.names,
+            (Some(range), _) if range.move_epoch == range_move.epoch => range.names,
             (None, false) if is_merge => None,
             // A later move has begun, or the bucket is gone.
             _ => return Ok(()),

@@ -75,7 +75,7 @@ impl RangePlacer {
     async fn step(&self, home: BucketSpace, range_move: &RangeMove) -> Result<Step> {
         let metadata = &self.parts.metadata;
         let source = metadata.bucket_record(home.sibling(range_move.source)).await?;
-        if source.is_none_or(|source| source.range.is_some_and(|range| range.epoch >= range_move.epoch)) {
+        if source.is_none_or(|source| source.range.is_some_and(|range| range.move_epoch >= range_move.epoch)) {
             return Ok(Step::TooLate);
         }
         let key = home.sibling(range_move.target).owner;

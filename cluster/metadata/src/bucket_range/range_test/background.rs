@@ -176,9 +176,9 @@ impl Run {
     fn shrink_next_parcel(&mut self, range_move: &RangeMove) {
         let source = self.divided.home.sibling(range_move.source);
         let Some(mut range) = self.divided.range(source) else { return };
-        if range.epoch < range_move.epoch {
+        if range.move_epoch < range_move.epoch {
             let phase = Phase::Indexing { from: Bytes::new() };
-            range.epoch = range_move.epoch;
+            range.move_epoch = range_move.epoch;
             range.moving =
                 Some(Moving { phase, moved_entries: 0, bytes_per_name: 0, last_message: 0, remainder: None });
         }

@@ -45,7 +45,7 @@ impl FoundRanges {
     }
 
     fn next_epoch(&self) -> u64 {
-        self.ranges.values().map(|range| range.epoch).fold(self.map_epoch, u64::max) + 1
+        self.ranges.values().map(|range| range.move_epoch).fold(self.map_epoch, u64::max) + 1
     }
 
     /// Returns the ranges that hold names, by their first name.
@@ -66,8 +66,8 @@ impl FoundRanges {
         let mut others = Vec::new();
         for (&id, range) in &self.ranges {
             if range.moving.is_some() {
-                at_sources.push((id, Repair::EndMove { home: self.home, source: id, epoch: range.epoch }));
-            } else if range.partial.is_some() || range.epoch <= self.map_epoch {
+                at_sources.push((id, Repair::EndMove { home: self.home, source: id, epoch: range.move_epoch }));
+            } else if range.partial.is_some() || range.move_epoch <= self.map_epoch {
                 others.push(self.extend(id, None));
             }
         }
