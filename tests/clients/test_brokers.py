@@ -160,15 +160,20 @@ def test_events_wait_while_they_would_reach_nobody(store, brokers):
     store.connect("nobody-core", brokers["nats"], jetstream="off")
     store.write("nobody-core", range(3))
     store.wait_for_problem("nobody-core", "no subscriber", waiting=3)
+    arrived = {kind: [] for kind in reasons}
     with closing(brokers["nats"].connect("nobody-core")) as subscriber:
         for kind, reason in reasons.items():
             store.wait_for_problem(f"nobody-{kind}", reason, waiting=3)
-            brokers[kind].subscribe(f"nobody-{kind}")
+            if kind == "mqtt":
+                # This subscribes too. A waiting event may arrive before it returns.
+                arrived[kind] = brokers[kind].take(f"nobody-{kind}")
+            else:
+                brokers[kind].subscribe(f"nobody-{kind}")
         assert sizes([subscriber.next_message() for _ in range(3)]) == [0, 1, 2]
     for kind in reasons:
         store.wait_for_delivery(f"discard-{kind}")
         store.wait_for_delivery(f"nobody-{kind}")
-        assert sizes(brokers[kind].take(f"nobody-{kind}")) == [0, 1, 2]
+        assert sizes(arrived[kind] + brokers[kind].take(f"nobody-{kind}")) == [0, 1, 2]
 
 
 def test_events_that_a_broker_refuses_wait_in_their_order(store, brokers):

@@ -266,14 +266,15 @@ def test_a_remote_that_refuses_blocks_no_client_and_loses_nothing(new_mirror):
 
 @pytest.mark.parametrize("store", STORES)
 def test_verify_finds_what_resync_mends_and_deletes_follow_only_by_rule(new_mirror, store):
-    mirror = new_mirror(store)
-    here, there = mirror.here, mirror.remote.place
-    here.put_all(dict.fromkeys(["a-b", "a/b", "a0", "deleted"], b"right"))
-    mirror.begin()
-    mirror.wait_until_sent()
-    assert mirror.is_verified()
-    for damage in (lambda: there.delete("a/b"), lambda: there.put("a-b", b"wrong")):
-        damage()
+    # Each damage has its own mirror. After a resync, a mirror checks its keys again, and could mend one before `verify` sees it.
+    for damage in (lambda there: there.delete("a/b"), lambda there: there.put("a-b", b"wrong")):
+        mirror = new_mirror(store)
+        here, there = mirror.here, mirror.remote.place
+        here.put_all(dict.fromkeys(["a-b", "a/b", "a0", "deleted"], b"right"))
+        mirror.begin()
+        mirror.wait_until_sent()
+        assert mirror.is_verified()
+        damage(there)
         assert not mirror.is_verified()
         admin(mirror.server, "remote", "resync", here.bucket)
         mirror.wait_until_sent()

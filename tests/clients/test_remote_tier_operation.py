@@ -146,9 +146,10 @@ def test_the_status_names_what_depends_on_a_tier_and_alarms_tell_its_faults(new_
     small.delete("k")
     wait_until("the tier is reported", lambda: tier_alarms(server) == ["OnggiTierUnreachable"])
     assert all(metric(server, name) > 0 for name in ["unreachable", "moves_waiting", "deletes_waiting"])
-    assert metric(server, "stalled_seconds") > 0
-    proxy.heal()
+    # A stall takes two looks that find the same queue, and the first look after the outage may have come before the writes.
+    wait_until("the queue has stalled", lambda: metric(server, "stalled_seconds") > 0)
     proxy.rule = lambda request: Fault.DENY if is_for_blob(request, "DELETE") else None
+    proxy.come_up()
     wait_until("the refused delete is reported", lambda: tier_alarms(server) == ["OnggiTierStuck"])
     proxy.heal()
     tier.wait_for_blobs(4)
