@@ -8,6 +8,8 @@ export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
 export CARGO_MAKEFLAGS :=
 # Tests that cannot run on this machine add a line to this file.
 export ONGGI_NOT_TESTED := $(abspath $(CARGO_TARGET_DIR))/not-tested.txt
+# The client tests that have failed, with the beginning of their messages.
+export ONGGI_FAILED_TESTS := $(abspath $(CARGO_TARGET_DIR))/failed-tests.txt
 # The output of the Rust tests, from which `make test` repeats the failures at its end.
 RUST_TEST_LOG := $(abspath $(CARGO_TARGET_DIR))/rust-tests.log
 # Most tests wait for timers or disks part of the time, so one more runs than there are cores.
@@ -82,13 +84,13 @@ test-packages:
 # Long tests that only compute, and whose result does not depend on their speed.
 COMPUTING := simulation::whatever simulation::the_same_seed clusters_of_all_sizes
 
-REPEAT_FAILURES = grep --after-context=3 --max-count=8 "^thread '.*' .*panicked at" $(RUST_TEST_LOG) | cut -c 1-400
+REPEAT_FAILURES = { grep --after-context=3 --max-count=8 "^thread '.*' .*panicked at" $(RUST_TEST_LOG); head -n 24 $(ONGGI_FAILED_TESTS); } | cut -c 1-400
 
 # The clients come from their registries while the tests are compiled.
 test:
 	@.ci/setup test
 	@python3 tests/clients/run.py --install-only & .ci/cargo build --workspace --tests --locked; built=$$?; wait; exit $$built
-	@: > $(ONGGI_NOT_TESTED); : > $(RUST_TEST_LOG)
+	@: > $(ONGGI_NOT_TESTED); : > $(ONGGI_FAILED_TESTS); : > $(RUST_TEST_LOG)
 	@$(MAKE) -j3 test-computing test-others test-beside || { $(REPEAT_FAILURES); exit 1; }
 	@sort -u $(ONGGI_NOT_TESTED); echo "Could not run on this machine: $$(sort -u $(ONGGI_NOT_TESTED) | wc -l) tests."
 

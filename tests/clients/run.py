@@ -14,6 +14,7 @@ The last line is `N passed, N failed`; the exit status is not 0 when a test fail
 
 import argparse
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -31,6 +32,8 @@ S3_SUITES = [
     "acls", "aws_cli", "boto3_objects", "boto3_presigned", "boto3_settings", "encryption", "iam_limits", "javascript", "lifecycle",
     "minio_py", "object_store", "policies", "rclone", "replication", "restic", "s3cmd",
 ]
+# Of the message of a failed test, at the end of `make test`.
+MESSAGE_LINES_MAX = 5
 
 
 def main() -> int:
@@ -61,6 +64,7 @@ def main() -> int:
         status = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=False).returncode
         passed, failed = count(results)
         list_skipped(results)
+        list_failed(results)
         if arguments.key_ranges:
             failed += not were_enough_divided(divided, tests=passed + failed)
     if status != 0 and failed == 0:
@@ -144,6 +148,20 @@ def list_skipped(results: Path) -> None:
             for skipped in case.findall("skipped[@type='pytest.skip']"):
                 reason = skipped.get("message", "").removeprefix("NOT TESTED: ")
                 print(f"NOT TESTED: {case.get('name')}: {reason}", file=lines)
+
+
+def list_failed(results: Path) -> None:
+    """Adds the failed tests to the list that `make test` prints at its end. Pytest's own summary may have thousands of lines."""
+    listed = os.environ.get("ONGGI_FAILED_TESTS")
+    if not listed or not results.exists():
+        return
+    with open(listed, "a") as lines:
+        for case in xml.parse(results).getroot().iter("testcase"):
+            for failure in [*case.findall("failure"), *case.findall("error")]:
+                places = re.findall(r"\btest_\w+\.py:\d+", failure.text or "")
+                message = [line for line in failure.get("message", "").splitlines() if line.strip()]
+                print(f"FAILED: {case.get('name')}", *places[-1:], file=lines)
+                print(*message[:MESSAGE_LINES_MAX], sep="\n", file=lines)
 
 
 def report(passed: int, failed: int) -> int:
