@@ -52,9 +52,6 @@ struct CommonOptions {
     /// The `onggi` binary to run.
     #[arg(long)]
     binary: PathBuf,
-    /// Seconds of the measured load.
-    #[arg(long, default_value_t = 10)]
-    seconds: u64,
     /// Setting of Onggi, as SECTION.KEY=VALUE; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
@@ -71,6 +68,9 @@ struct AutomaticSplits {
     /// Never divide the bucket. This is the baseline.
     #[arg(long)]
     no_ranges: bool,
+    /// Seconds of the measured load.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
 }
 
 #[derive(clap::Args)]
@@ -103,22 +103,21 @@ pub struct SplitOptions {
     /// Milliseconds between two PUTs of each of the twelve measuring clients. With 0, they take all processor time.
     #[arg(long, default_value_t = 10)]
     pause: u64,
+    /// Seconds of the load before the split.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
 }
 
 #[derive(clap::Args)]
 pub struct AscendingOptions {
-    /// The `onggi` binary to run.
-    #[arg(long)]
-    binary: PathBuf,
+    #[command(flatten)]
+    common: CommonOptions,
     /// Directory for the data of all machines, on one disk.
     #[arg(long, default_value = ".")]
     folder: PathBuf,
     /// Objects of 4 KiB that are stored.
     #[arg(long, default_value_t = 500_000)]
     objects: u64,
-    /// Setting of Onggi, as SECTION.KEY=VALUE; may be repeated.
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    settings: Vec<String>,
 }
 
 #[derive(clap::Args)]
@@ -184,7 +183,7 @@ async fn balance(options: &BalanceOptions, figures: &mut Figures) -> anyhow::Res
 
     let before = cpu_seconds(&nodes)?;
     let writers = Writers::start(&endpoints, &Load { reads: true, ..load });
-    sleep(Duration::from_secs(options.common.seconds)).await;
+    sleep(Duration::from_secs(options.splits.seconds)).await;
     let written = writers.stop().await?;
     let used: Vec<f64> = cpu_seconds(&nodes)?.into_iter().zip(before).map(|(now, before)| now - before).collect();
     figures.add_and_print("PUTs and GETs of 4 KiB", written.requests_per_second(), "/s");
@@ -205,7 +204,7 @@ async fn split(options: &SplitOptions, figures: &mut Figures) -> anyhow::Result<
 
     let load = Load { pause: Duration::from_millis(options.pause), ..load };
     let writers = Writers::start(&endpoints, &load);
-    sleep(Duration::from_secs(options.common.seconds)).await;
+    sleep(Duration::from_secs(options.seconds)).await;
     runs.push(report_waits(figures, "before", writers.stop().await?));
 
     // Half of the random names lie on each side of this boundary.
@@ -225,7 +224,8 @@ async fn split(options: &SplitOptions, figures: &mut Figures) -> anyhow::Result<
 }
 
 async fn ascending(options: &AscendingOptions, figures: &mut Figures) -> anyhow::Result<()> {
-    let nodes = Nodes::temporary(&options.binary, &options.folder, COPIES, COPIES, &options.settings).await?;
+    let CommonOptions { binary, settings } = &options.common;
+    let nodes = Nodes::temporary(binary, &options.folder, COPIES, COPIES, settings).await?;
     let endpoints = nodes.root_endpoints()?;
     let load = Load { numbers: next_number, ..random_puts(CLIENTS_PER_NODE * COPIES) };
     let filled = fill(&endpoints, &load, options.objects, figures).await?;
@@ -266,7 +266,7 @@ async fn hard_disks(options: &HardDisksOptions, figures: &mut Figures) -> anyhow
     disks.evict()?;
     let before = disks.seeks_of_each()?;
     let started = Instant::now();
-    let time = Duration::from_secs(options.common.seconds);
+    let time = Duration::from_secs(options.splits.seconds);
     let reads = filled.read_shuffled(&server.endpoint, HARD_DISK_CLIENTS, time).await? as f64;
     figures.add_and_print("first GETs of 4 KiB", reads / started.elapsed().as_secs_f64(), "/s");
     let seeks: Vec<u64> = disks.seeks_of_each()?.into_iter().zip(before).map(|(now, before)| now - before).collect();
