@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import requests
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import BotoCoreError, ClientError, FlexibleChecksumError
 
 from cluster import Cluster
 from drive_user import administer
@@ -168,8 +168,8 @@ def test_a_range_with_ascending_names_is_cut_at_its_end(stack, tmp_path):
         assert len(keys) < 880, "the last range is about to be halved"
         append(20)
     wait_until("the last range is cut", lambda: len(sizes()) == 3)
-    # The last range has one name, and those that were written before the test has seen the cut.
-    assert sizes()[-1] <= 21 and sum(sizes()) == len(keys)
+    # The last range has the eight names of the cut, and those that were written before the test has seen it.
+    assert 8 <= sizes()[-1] <= 8 + 20 and sum(sizes()) == len(keys)
     assert listed(s3, "log") == keys
     assert [read(s3, "log", key).decode() for key in keys[-30:]] == keys[-30:]
 
@@ -381,6 +381,9 @@ class Load:
         def attempt():
             try:
                 return [call(random.choice(self.clients))]
+            except FlexibleChecksumError:
+                # A killed machine does not explain wrong bytes.
+                raise
             except BotoCoreError:
                 return None
             except ClientError as error:

@@ -33,9 +33,8 @@ use crate::metadata::{backup, spread};
 use crate::placement::NodeComponents;
 use crate::placement::load::entries;
 use crate::placement::mover::is_divisible_for_work;
-use crate::placement::ranges::growth::Growth;
-use crate::placement::ranges::history::History;
-use crate::placement::ranges::policy::{Action, Capacity, Measured};
+use crate::placement::ranges::history::{History, OtherRanges};
+use crate::placement::ranges::policy::{Action, Capacity, LAST_NAMES, Measured};
 use crate::raft::Group;
 use crate::raft::write_sample::WriteSample;
 
@@ -144,9 +143,8 @@ impl RangeBalancer {
         for range in ranges {
             let mut history = earlier.remove(&range.space).unwrap_or_default();
             let now = Instant::now();
-            let mut measured = Measured {
+            let measured = Measured {
                 is_group_divisible,
-                bucket_entries: history.bucket_entries(now).max(entries(&range.counters)),
                 ..measure(check, &range, operations.get(&range.space.owner).copied().unwrap_or(0))
             };
             history.record_check(&self.limits, &range.names, &measured, now);
@@ -154,10 +152,10 @@ impl RangeBalancer {
                 let (writes, names) = writes_to(&range, &sample);
                 busy.add_writes(writes, names);
             }
-            if let Err(error) = self.measure_growth(group, &range, &mut measured, &mut history).await {
+            if let Err(error) = observe_growth(group, &range, &mut history, now).await {
                 tracing::debug!(group = group.id().0, %error, "cannot measure the growth of a key range");
             }
-            if let Err(error) = self.move_if_due(check, &range, measured, &mut history).await {
+            if let Err(error) = self.move_if_due(check, &range, measured, &mut history, now).await {
                 tracing::debug!(group = group.id().0, %error, "cannot split or merge a key range");
             }
             led.histories.insert(range.space, history);
@@ -191,46 +189,19 @@ impl RangeBalancer {
         Ok(())
     }
 
-    /// If the range has grown enough, finds out whether its names ascend, and then how large the other ranges are.
-    async fn measure_growth(
-        &self,
-        group: &Group,
-        range: &StoredRange,
-        measured: &mut Measured,
-        history: &mut History,
-    ) -> Result<()> {
-        let is_measured = history.growth.as_ref().is_some_and(|growth| !growth.is_outdated(measured.objects));
-        if is_measured || !self.limits.may_soon_be_cut(measured) {
-            return Ok(());
-        }
-        let view = group.local_view()?;
-        let space = range.space;
-        let names = range.names.clone();
-        let earlier = history.growth.take();
-        let measure = move || -> Result<(bool, Growth)> {
-            let now = Growth::measure(&view, space, &names)?;
-            Ok((earlier.map_or(Ok(false), |earlier| earlier.has_ascended(&view, space, &now))?, now))
-        };
-        let (has_ascended, growth) = blocking::run("measure the growth of a key range", measure).await?;
-        history.growth = Some(growth);
-        if has_ascended && let Some(ranges) = self.entries_by_range(range.home).await? {
-            let is_before =
-                |other: &&InRange<u64>| other.names().is_some_and(|names| names.to.as_ref() == Some(&range.names.from));
-            measured.ascends_after = ranges.iter().find(is_before).map(|before| before.found);
-            measured.bucket_entries = ranges.iter().map(|each| each.found).sum();
-        }
-        Ok(())
-    }
-
     async fn move_if_due(
         &self,
         check: &mut Check,
         range: &StoredRange,
-        mut measured: Measured,
+        measured: Measured,
         history: &mut History,
+        now: Instant,
     ) -> Result<()> {
-        let now = Instant::now();
-        let mut action = policy::decide(&self.limits, &check.capacity, &measured, history, now);
+        let capacity = check.capacity;
+        let decide = |history: &History| {
+            policy::decide(&self.limits, &capacity, &history.with_other_ranges(measured, now), history, now)
+        };
+        let mut action = decide(history);
         if action.is_none() {
             return Ok(());
         }
@@ -241,17 +212,15 @@ impl RangeBalancer {
         if map.is_moving(range.space.bucket) || map.moves.len() >= MOVES_MAX {
             return Ok(());
         }
-        if matches!(action, Some(Action::Spread(_))) && map.ranges.len() > 1 {
-            let Some(ranges) = self.entries_by_range(range.home).await? else { return Ok(()) };
-            let bucket_entries = ranges.iter().map(|each| each.found).sum();
-            history.record_bucket_entries(bucket_entries, self.limits.check_interval, now);
-            measured.bucket_entries = bucket_entries;
-            action = policy::decide(&self.limits, &check.capacity, &measured, history, now);
+        if action.as_ref().is_some_and(Action::depends_on_other_ranges) && map.ranges.len() > 1 {
+            let Some(others) = self.read_other_ranges(range).await? else { return Ok(()) };
+            history.record_other_ranges(others, self.limits.check_interval, now);
+            action = decide(history);
         }
+        let may_add_range = map.ids().len() < RANGES_MAX;
         let (edge, goal) = match action {
-            Some(Action::Split(goal) | Action::Spread(goal)) if map.ids().len() < RANGES_MAX => {
-                (history.split_edge(), goal)
-            }
+            Some(Action::Split(goal) | Action::Spread(goal)) if may_add_range => (history.split_edge(), goal),
+            Some(Action::Cut) if may_add_range => (Edge::Upper, LAST_NAMES),
             Some(Action::Merge) => {
                 let neighbours = self.free_neighbours(range.home, map, position).await?;
                 let edge = policy::merge_edge(&self.limits, measured.entries, neighbours, history.attempts);
@@ -282,13 +251,17 @@ impl RangeBalancer {
         Ok(())
     }
 
-    /// Returns the entries of each range, or `None` if the bucket is gone.
-    async fn entries_by_range(&self, home: BucketSpace) -> Result<Option<Vec<InRange<u64>>>> {
+    /// Returns `None` if the bucket is gone.
+    async fn read_other_ranges(&self, range: &StoredRange) -> Result<Option<OtherRanges>> {
         let read = self
             .parts
             .metadata
-            .read_ranges(home, |view, owner, range| Ok(entries(&bucket::query::counters(view, owner, range.id)?)));
-        Ok(read.await?.map(|all| all.ranges))
+            .read_ranges(range.home, |view, owner, each| Ok(entries(&bucket::query::counters(view, owner, each.id)?)));
+        let Some(all) = read.await? else { return Ok(None) };
+        let is_previous =
+            |other: &&InRange<u64>| other.names().is_some_and(|names| names.to.as_ref() == Some(&range.names.from));
+        let previous_entries = all.ranges.iter().find(is_previous).map_or(0, |previous| previous.found);
+        Ok(Some(OtherRanges { bucket_entries: all.ranges.iter().map(|each| each.found).sum(), previous_entries }))
     }
 
     /// Returns the neighbours of a range that take part in no move, with their entries.
@@ -308,6 +281,23 @@ impl RangeBalancer {
         }
         Ok(neighbours)
     }
+}
+
+async fn observe_growth(group: &Group, range: &StoredRange, history: &mut History, now: Instant) -> Result<()> {
+    if !history.growth.needs_observation(&range.names, range.counters.objects, history.busy.is_some()) {
+        return Ok(());
+    }
+    let view = group.local_view()?;
+    let space = range.space;
+    let names = range.names.clone();
+    let mut growth = history.growth.clone();
+    let observe = move || {
+        // The count must be of the same moment as the names.
+        let objects = bucket::query::counters(&view, space.owner, space.bucket)?.objects;
+        growth.observe(&view, space, &names, objects, now).map(|()| growth)
+    };
+    history.growth = blocking::run("measure the growth of a key range", observe).await?;
+    Ok(())
 }
 
 fn maps_unless_restoring(view: &dyn MetadataView) -> Result<Option<BTreeMap<BucketSpace, RangeMapRecord>>> {

@@ -1,6 +1,6 @@
 //! What the leader remembers of a key range from one check to the next: for how long it has been busy or idle, which
-//! name divides its writes, where it grows, and which moves have failed. A new leader begins without a history, which only
-//! delays it.
+//! name divides its writes, where it grows, and which moves have failed. A new leader begins without a history, which
+//! delays its moves, and may let it halve a range whose names ascend.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::raft::write_sample::SAMPLE_NAMES_MAX;
 /// The pause after a move that changed nothing doubles this often. By default it then lasts about a day.
 const DOUBLINGS_MAX: u32 = 13;
 
-/// The number of checks for which the size of a bucket is remembered.
-const BUCKET_ENTRIES_CHECKS: u32 = 60;
+/// The number of checks for which the other ranges of a bucket are remembered.
+const OTHER_RANGES_CHECKS: u32 = 60;
 
 /// A load counts as one of writes if every so many operations include a write, because each write also causes reads.
 const OPERATIONS_PER_WRITE_MAX: u128 = 8;
@@ -26,7 +26,7 @@ pub(super) struct History {
     /// The names of the range at the last check. Its load, growth and attempts only count while these stay the same.
     names: Option<NameRange>,
     pub(super) busy: Option<BusyPeriod>,
-    pub(super) growth: Option<Growth>,
+    pub(super) growth: Growth,
     /// Since when the range has been nearly empty and idle.
     pub(super) emptied_since: Option<Instant>,
     /// Whether the range is known to have had any entry.
@@ -34,8 +34,15 @@ pub(super) struct History {
     /// The moves that were begun since the names last changed.
     pub(super) attempts: u32,
     pub(super) next_attempt: Option<Instant>,
-    /// The entries of the whole bucket, and when that number expires.
-    bucket_entries: Option<(u64, Instant)>,
+    /// What was last read of the other ranges, and when that expires.
+    other_ranges: Option<(OtherRanges, Instant)>,
+}
+
+/// What decisions need to know about the rest of the bucket.
+#[derive(Clone, Copy)]
+pub(super) struct OtherRanges {
+    pub(super) bucket_entries: u64,
+    pub(super) previous_entries: u64,
 }
 
 pub(super) struct BusyPeriod {
@@ -55,7 +62,8 @@ impl History {
         if self.names.as_ref() != Some(names) {
             self.names = Some(names.clone());
             self.busy = None;
-            self.growth = None;
+            self.growth = Growth::default();
+            self.other_ranges = None;
             self.attempts = 0;
             self.next_attempt = None;
         }
@@ -79,14 +87,19 @@ impl History {
         if self.attempts.is_multiple_of(2) { Edge::Upper } else { Edge::Lower }
     }
 
-    pub(super) fn record_bucket_entries(&mut self, entries: u64, check_interval: Duration, now: Instant) {
-        let expires_at = now.checked_add(check_interval.saturating_mul(BUCKET_ENTRIES_CHECKS));
-        self.bucket_entries = expires_at.map(|expires_at| (entries, expires_at));
+    pub(super) fn record_other_ranges(&mut self, others: OtherRanges, check_interval: Duration, now: Instant) {
+        let expires_at = now.checked_add(check_interval.saturating_mul(OTHER_RANGES_CHECKS));
+        self.other_ranges = expires_at.map(|expires_at| (others, expires_at));
     }
 
-    /// Returns the entries of the bucket if they were read lately, and otherwise 0.
-    pub(super) fn bucket_entries(&self, now: Instant) -> u64 {
-        self.bucket_entries.filter(|(_, expires_at)| now < *expires_at).map_or(0, |(entries, _)| entries)
+    /// Adds what was read lately of the other ranges.
+    pub(super) fn with_other_ranges(&self, range: Measured, now: Instant) -> Measured {
+        let others = self.other_ranges.filter(|(_, expires_at)| now < *expires_at).map(|(others, _)| others);
+        Measured {
+            bucket_entries: others.map_or(0, |others| others.bucket_entries).max(range.entries),
+            previous_entries: others.map(|others| others.previous_entries),
+            ..range
+        }
     }
 }
 

@@ -23,8 +23,12 @@ const RANGE_GROUPS_PER_DISK_MAX: usize = GROUPS_PER_NODE_MAX / 2;
 /// A range with fewer objects is only split if it exceeds its limit.
 const OBJECTS_MIN: u64 = 64;
 
-/// The goal of a split that leaves the new range only the last name, and all names that follow it later.
-const LAST_NAME: Goal = Goal::Entries(1);
+/// The goal of a cut. It leaves the new range the last few names, and all that follow them later. A single name could be one
+/// such as `manifest.json` that has just appeared above the ascending ones, and the new range would never get another.
+pub(super) const LAST_NAMES: Goal = Goal::Entries(8);
+
+/// A log that was not appended to for this many checks, which by default are a day, is split for its reads like any range.
+const FINISHED_LOG_CHECKS: u32 = 8640;
 
 /// A range is nearly empty with 1/N of the entries at which it can first be halved.
 const NEARLY_EMPTY_DIVISOR: u64 = 16;
@@ -73,30 +77,34 @@ pub(super) struct Measured {
     /// The entries of the whole bucket, as far as they are known.
     pub(super) bucket_entries: u64,
     pub(super) bucket_ranges: usize,
-    /// The entries of the range before this one, if this check has found that the names ascend. `bucket_entries` is then
-    /// current.
-    pub(super) ascends_after: Option<u64>,
+    /// The entries of the range whose names come before these. If they were not read lately, the policy assumes the best
+    /// case for a cut, so that they get read.
+    pub(super) previous_entries: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// The range exceeds its limit, or is cut at its end.
+    /// The range exceeds its limit.
     Split(Goal),
-    /// More disks should share the bucket. This rests on `Measured::bucket_entries`.
+    /// More disks should share the bucket.
     Spread(Goal),
+    /// The names ascend, and a new range should take the last few, and those to come.
+    Cut,
     /// The range has emptied. `merge_edge` chooses the neighbour.
     Merge,
+}
+
+impl Action {
+    /// Returns whether the decision rests on `Measured::bucket_entries` and `Measured::previous_entries`, which may be outdated.
+    pub(super) fn depends_on_other_ranges(&self) -> bool {
+        matches!(self, Self::Spread(_) | Self::Cut)
+    }
 }
 
 impl RangeLimits {
     /// Returns the most entries that a range can have without being halved for its size.
     pub(super) fn smallest_limit(&self) -> u64 {
         self.entries_max.min(self.early_entries())
-    }
-
-    /// Returns whether a range would soon be cut at its end if its names ascended. An undivided bucket never is.
-    pub(super) fn may_soon_be_cut(&self, range: &Measured) -> bool {
-        range.bucket_ranges > 1 && range.entries > self.early_entries() / 4
     }
 
     fn early_entries(&self) -> u64 {
@@ -166,7 +174,7 @@ impl Measured {
     /// of two of equal ranges. The threshold lies between two such sizes, so that chance does not decide.
     fn has_large_share(&self, disks: usize) -> bool {
         let wanted_ranges = (2 * disks).next_power_of_two();
-        // The last range of a bucket with ascending names gets a large share again and again.
+        // The number of ranges is limited too, because the last range of a growing log gets a large share again and again.
         self.bucket_ranges < 2 * wanted_ranges && 2 * wanted_ranges as u64 * self.entries > 3 * self.bucket_entries
     }
 }
@@ -195,22 +203,23 @@ pub(super) fn decide(
             return Some(Action::Spread(goal));
         }
     }
-    // After a failed attempt, the next split may be at the other edge.
-    (history.attempts == 0 && is_cut_at_end(limits, capacity, range)).then_some(Action::Split(LAST_NAME))
+    // A cut that has failed is not repeated, because each attempt delays the halving, which can use the other edge.
+    let may_cut = history.attempts == 0 && history.growth.is_cuttable(now);
+    (may_cut && is_large_enough_for_cut(limits, capacity, range)).then_some(Action::Cut)
 }
 
-/// A range with ascending names is cut at its end once it and the range before it would be halved if they were one. That
-/// leaves about the same ranges as halving, and moves only one name. If old objects expire so soon that halving would make no
-/// further range, the range before has emptied, so there is no cut either.
-fn is_cut_at_end(limits: &RangeLimits, capacity: &Capacity, range: &Measured) -> bool {
-    let Some(entries_before) = range.ascends_after else { return false };
-    let joined = Measured { entries: range.entries + entries_before.min(range.entries), ..*range };
-    // The cut gets a group, which a small `entries_max` is not worth.
+/// A range with ascending names is cut once it and the previous range would be halved if they were one. That leaves about the
+/// same ranges as halving, and moves only a few names. If old objects expire so soon that halving would make no further range,
+/// the previous range has emptied, so there is no cut either.
+fn is_large_enough_for_cut(limits: &RangeLimits, capacity: &Capacity, range: &Measured) -> bool {
+    let previous_entries = range.previous_entries.unwrap_or(range.entries).min(range.entries);
+    let joined = Measured { entries: range.entries + previous_entries, ..*range };
+    // Every cut makes a group. With a small `entries_max`, the range is halved instead, which makes none.
     let is_for_limit = joined.entries > limits.entries_max.max(limits.early_entries());
-    is_for_limit || is_split_early(limits, capacity, &joined)
+    is_for_limit || should_split_early(limits, capacity, &joined)
 }
 
-fn is_split_early(limits: &RangeLimits, capacity: &Capacity, range: &Measured) -> bool {
+fn should_split_early(limits: &RangeLimits, capacity: &Capacity, range: &Measured) -> bool {
     capacity.may_split_early && range.entries > limits.early_entries() && range.has_large_share(capacity.disks)
 }
 
@@ -227,9 +236,13 @@ fn goal_for_load(
     }
     let has_large_share = range.has_large_share(capacity.disks);
     let is_overloaded = range.operations > limits.group_operations_max;
+    let is_end_of_log = history.growth.is_end_of_log(limits.check_interval.saturating_mul(FINISHED_LOG_CHECKS), now);
     if busy.is_mostly_writes(range.operations, now) {
         let boundary = busy.boundary()?;
         (is_overloaded || (capacity.may_split_early && has_large_share)).then(|| Goal::Boundary(boundary.to_owned()))
+    } else if is_end_of_log && !is_overloaded {
+        // The upper half would soon have a large share again, so halving would leave a trail of small ranges.
+        None
     } else {
         // The names of reads are not known. If they are all for one name, the share ends the splits.
         (has_large_share && (is_overloaded || capacity.may_split_early)).then(|| range.half())
@@ -237,7 +250,7 @@ fn goal_for_load(
 }
 
 fn goal_for_size(limits: &RangeLimits, capacity: &Capacity, range: &Measured, history: &History) -> Option<Goal> {
-    if !is_split_early(limits, capacity, range) {
+    if !should_split_early(limits, capacity, range) {
         return None;
     }
     // In a range that grows fast, half of the present entries are less than half by the time they have moved.
@@ -261,5 +274,7 @@ pub(super) fn merge_edge(
     Some(neighbours[position].0)
 }
 
+#[cfg(test)]
+mod ascending_test;
 #[cfg(test)]
 mod policy_test;

@@ -6,7 +6,8 @@ use onggi_types::id::mix64;
 use tokio::time::Instant;
 
 use super::{
-    Action, Capacity, LAST_NAME, MERGE_CHECKS, Measured, RangeLimits, UNUSED_MERGE_CHECKS, decide, merge_edge,
+    Action, Capacity, LAST_NAMES, MERGE_CHECKS, Measured, RangeLimits, UNUSED_MERGE_CHECKS, decide,
+    is_large_enough_for_cut, merge_edge,
 };
 use crate::metadata::bucket_range::{Edge, Goal, NameRange};
 use crate::placement::ranges::history::History;
@@ -185,59 +186,21 @@ fn a_range_that_grows_fast_is_cut_at_the_median_of_its_writes() {
     assert_eq!(decision(ascending_name, 180_000), half);
 }
 
-/// Fills a bucket with ascending names. Returns the entries of its full ranges, and how many entries have moved.
-fn fill_in_order(disk_count: usize, bucket_entries: u64, is_ascending: bool) -> (Vec<u64>, u64) {
-    const STEP: u64 = 1_000;
-    let mut full = Vec::new();
-    let mut last = 0;
-    let mut moved_entries = 0;
-    for step in 1..=bucket_entries / STEP {
-        last += STEP;
-        let bucket_ranges = full.len() + 1;
-        let capacity = if disk_count == 1 { ONE_DISK } else { Capacity::new(disk_count, 16, bucket_ranges) };
-        let ascends_after = if is_ascending { full.last().copied() } else { None };
-        let range = Measured { bucket_entries: step * STEP, bucket_ranges, ascends_after, ..whole(last) };
-        let action = decide(&LIMITS, &capacity, &range, &History::default(), Instant::now());
-        if let Some(Action::Split(Goal::Entries(moved)) | Action::Spread(Goal::Entries(moved))) = action {
-            full.push(last - moved);
-            last = moved;
-            moved_entries += moved;
-        }
-    }
-    (full, moved_entries)
-}
-
 #[test]
-fn ascending_names_get_as_many_ranges_as_by_halving_and_stay_where_they_are() {
-    for disk_count in [1, 6] {
-        let (halved, moved_by_halving) = fill_in_order(disk_count, 22_000_000, false);
-        let (cut, moved) = fill_in_order(disk_count, 22_000_000, true);
-        assert!(moved_by_halving > 15_000_000, "{moved_by_halving}");
-        assert_eq!(moved, cut[0] + cut.len() as u64 - 1, "only the first split moves more than one name");
-        assert!(cut.len().abs_diff(halved.len()) <= 1, "{cut:?}, {halved:?}");
-        assert!(cut.iter().all(|entries| (100_000..=LIMITS.entries_max).contains(entries)), "{cut:?}");
-    }
-}
-
-#[test]
-fn a_range_is_not_cut_at_its_end_if_it_is_small_or_objects_expire_soon_or_the_cut_has_failed() {
-    let last = |entries: u64, before: u64| Measured {
-        bucket_entries: 100_000 + before + entries,
+fn a_range_is_too_small_for_a_cut_if_halving_would_make_no_group() {
+    let last = |entries: u64, previous: u64| Measured {
+        bucket_entries: 100_000 + previous + entries,
         bucket_ranges: 3,
-        ascends_after: Some(before),
+        previous_entries: Some(previous),
         ..whole(entries)
     };
-    let mut leader = Leader::new(disks(6));
-    assert_eq!(leader.after(1, last(100_000, 300_000)), None);
-    assert_eq!(leader.after(1, last(120_000, 30_000)), None, "only the newest 150,000 objects are kept");
-    assert_eq!(leader.after(1, last(100_001, 100_000)), Some(Action::Split(LAST_NAME)));
-    assert!(LIMITS.is_worth_a_group(&LAST_NAME));
+    let is_cut = |range| is_large_enough_for_cut(&LIMITS, &disks(6), &range);
+    assert!(!is_cut(last(100_000, 300_000)));
+    assert!(!is_cut(last(120_000, 30_000)), "only the newest 150,000 objects are kept");
+    assert!(is_cut(last(100_001, 100_000)) && LIMITS.is_worth_a_group(&LAST_NAMES));
+    assert!(is_cut(Measured { previous_entries: None, ..last(120_000, 30_000) }), "the previous range is read next");
     let small = RangeLimits { entries_max: 1_000, ..LIMITS };
-    assert_eq!(decide(&small, &ONE_DISK, &last(999, 5_000), &leader.history, leader.now), None);
-
-    leader.history.record_attempt(LIMITS.check_interval, leader.now);
-    assert_eq!(leader.after(2, last(200_000, 300_000)), None);
-    assert_eq!(leader.after(1, last(200_002, 300_000)), Some(Action::Spread(Goal::Entries(100_001))));
+    assert!(!is_large_enough_for_cut(&small, &ONE_DISK, &last(999, 5_000)));
 }
 
 #[test]
