@@ -18,7 +18,7 @@ use tokio::task::{JoinHandle, block_in_place};
 use crate::faults::{Fault, Kind};
 use crate::fleet::Fleet;
 use crate::member::{FleetOptions, Member};
-use crate::proof::{rounds, seeded};
+use crate::proof::{is_complete, seeded};
 use ledger::Ledger;
 use worker::Worker;
 
@@ -56,7 +56,10 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
         })
         .collect();
 
-    for (round, kind) in HARMS.into_iter().cycle().take(rounds(FAULTS_IN_SHORT_RUN)).enumerate() {
+    for (round, kind) in HARMS.into_iter().cycle().enumerate() {
+        if is_complete(round, FAULTS_IN_SHORT_RUN, steps.load(Ordering::Relaxed) > STEPS_MIN) {
+            break;
+        }
         let fault = Fault::any(kind, &mut random, &fleet);
         tokio::time::sleep(Duration::from_millis(random.random_range(300..1000))).await;
         let before = steps.load(Ordering::Relaxed);

@@ -113,6 +113,13 @@ pub fn seeded() -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
+/// Returns whether a run ends before this round. On a slow machine, a few more rounds follow until the clients have done
+/// enough to prove anything.
+pub fn is_complete(round: usize, short: usize, has_done_enough: bool) -> bool {
+    const EXTRA_ROUNDS_MAX: usize = 5;
+    round >= rounds(short) + if has_done_enough { 0 } else { EXTRA_ROUNDS_MAX }
+}
+
 /// Returns `ONGGI_TEST_ROUNDS`, or `short`, the number for `make test`.
 pub fn rounds(short: usize) -> usize {
     std::env::var("ONGGI_TEST_ROUNDS").ok().map_or(short, |rounds| rounds.parse().unwrap())

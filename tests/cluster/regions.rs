@@ -27,7 +27,7 @@ use crate::fleet::{Fleet, WAIT_MAX};
 use crate::load::TestBucket;
 use crate::member::{FleetOptions, Member};
 use crate::network::BadLink;
-use crate::proof::{rounds, seeded};
+use crate::proof::{is_complete, seeded};
 use crate::s3_client::{pattern, with_retries};
 
 /// The replicated bucket, which exists in every region.
@@ -236,6 +236,8 @@ async fn assert_same(here: &Region, there: &Region) {
 }
 
 const NAMES: [&str; 3] = ["home", "away", "third"];
+/// A run with no more versions than this proves little.
+const VERSIONS_MIN: usize = 100;
 
 /// Connects the clusters as regions, and replicates the bucket between all of them.
 async fn connect_regions(fleets: Vec<Fleet>) -> Vec<Region> {
@@ -263,7 +265,10 @@ async fn verify_under_faults(regions: &mut [Region], random: &mut StdRng, meanwh
     for region in regions.iter() {
         region.write(random.random(), &stop, &mut writers);
     }
-    for round in 0..rounds(3) {
+    for round in 0.. {
+        if is_complete(round, 3, regions.iter().map(count).sum::<usize>() > VERSIONS_MIN) {
+            break;
+        }
         let harm = block_in_place(|| {
             meanwhile(regions, round);
             let mut fleets: Vec<&mut Fleet> = regions.iter_mut().map(|region| &mut region.fleet).collect();
@@ -287,7 +292,7 @@ async fn verify_under_faults(regions: &mut [Region], random: &mut StdRng, meanwh
         }
     }
     println!("{} versions are the same in all regions", versions.len());
-    assert!(versions.len() > 100, "too few versions to prove anything");
+    assert!(versions.len() > VERSIONS_MIN, "too few versions to prove anything");
 }
 
 fn end(mut regions: Vec<Region>) {

@@ -17,7 +17,7 @@ use super::{NAMES, peer, run_fault_round};
 use crate::files::{Client, Replica};
 use crate::fleet::{Fleet, WAIT_MAX};
 use crate::member::{FleetOptions, Member};
-use crate::proof::{rounds, seeded};
+use crate::proof::{is_complete, seeded};
 use person::{Contents, Person};
 
 const USER: &str = "ana";
@@ -50,8 +50,11 @@ async fn a_drive_in_two_regions_loses_nothing() {
             tokio::spawn(person.run(stop.clone(), steps.clone()))
         })
         .collect();
-    for round in 0..rounds(3) {
+    for round in 0.. {
         let before = steps.load(Ordering::Relaxed);
+        if is_complete(round, 3, before > STEPS_MIN) {
+            break;
+        }
         let harm = block_in_place(|| run_fault_round(&mut [&mut home, &mut away], round, &mut random));
         println!("{harm}: {} steps meanwhile", steps.load(Ordering::Relaxed) - before);
         assert!(people.iter().all(|person| !person.is_finished()), "a person failed: see above");

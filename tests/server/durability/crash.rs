@@ -25,6 +25,9 @@ const WRITERS: u64 = 6;
 /// The rounds of `make test`. Each verifies all that the earlier ones wrote, so long runs are left to `make soak`.
 const KILLS: u32 = 10;
 const POWER_LOSSES: u32 = 6;
+/// A run must have more acknowledged writes than this. Short rounds on a slow machine may not reach it, and more follow.
+const ACKNOWLEDGED_MIN: u64 = 100;
+const EXTRA_ROUNDS_MAX: u32 = 20;
 /// Unreferenced chunks are swept while the test runs. The grace period is far longer than the longest load.
 const FLAGS: [&str; 8] = [
     "--set",
@@ -43,6 +46,7 @@ struct Run {
     writers: Vec<Writer>,
     at_work: Vec<JoinHandle<Writer>>,
     races: Races,
+    rounds_begun: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,7 +60,7 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     let directory = TempDir::new().unwrap();
     let mut run = Run::new();
     run.set_up(&directory.path().join("data")).await.kill();
-    for round in 0..rounds(KILLS) {
+    while let Some(round) = run.next_round(KILLS) {
         let (node, faults) = run.round(round, &directory.path().join("data")).await;
         faults.begin();
         node.kill();
@@ -74,7 +78,7 @@ async fn nothing_acknowledged_is_lost_in_a_power_failure() {
     disk.lose_power();
     node.kill();
     disk.regain_power();
-    for round in 0..rounds(POWER_LOSSES) {
+    while let Some(round) = run.next_round(POWER_LOSSES) {
         let (node, faults) = run.round(round, &data_dir).await;
         faults.begin();
         // Data that a kill left in the page cache, and that was read after the restart, must survive a later power
@@ -134,7 +138,13 @@ impl Run {
     fn new() -> Self {
         let seed = std::env::var("ONGGI_TEST_SEED").ok().map_or_else(rand::random, |seed| seed.parse().unwrap());
         println!("ONGGI_TEST_SEED={seed}");
-        Self { random: StdRng::seed_from_u64(seed), writers: Vec::new(), at_work: Vec::new(), races: Races::default() }
+        Self {
+            random: StdRng::seed_from_u64(seed),
+            writers: Vec::new(),
+            at_work: Vec::new(),
+            races: Races::default(),
+            rounds_begun: 0,
+        }
     }
 
     /// Starts the node for the first time and creates a bucket of each kind.
@@ -149,6 +159,18 @@ impl Run {
             .map(|number| Writer::new(format!("w{number}"), client.clone(), self.races.clone(), self.random.random()))
             .collect();
         node
+    }
+
+    /// Returns the number of the next round, or `None` if the run is complete.
+    fn next_round(&mut self, default_rounds: u32) -> Option<u32> {
+        let extra_rounds = if self.acknowledged() > ACKNOWLEDGED_MIN { 0 } else { EXTRA_ROUNDS_MAX };
+        let round = self.rounds_begun;
+        self.rounds_begun += 1;
+        (round < rounds(default_rounds) + extra_rounds).then_some(round)
+    }
+
+    fn acknowledged(&self) -> u64 {
+        self.writers.iter().map(|writer| writer.acknowledged).sum()
     }
 
     /// Starts the node, verifies what the last crash left, and returns while new load is running.
@@ -196,9 +218,12 @@ impl Run {
             verify(&node, &client, &mut self.writers, &self.races).await;
             assert!(node.terminate().success());
         }
-        let acknowledged: u64 = self.writers.iter().map(|writer| writer.acknowledged).sum();
+        let acknowledged = self.acknowledged();
         println!("{acknowledged} acknowledged writes");
-        assert!(acknowledged > 100, "too little load to find anything: {acknowledged} acknowledged writes");
+        assert!(
+            acknowledged > ACKNOWLEDGED_MIN,
+            "too little load to find anything: {acknowledged} acknowledged writes"
+        );
     }
 }
 
