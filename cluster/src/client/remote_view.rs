@@ -34,9 +34,9 @@ pub(crate) struct RemoteView {
 
 impl RemoteView {
     /// Opens a view on the leader if it is known, otherwise on any node that holds the group. Each of them makes sure
-    /// that its state is new enough.
+    /// that its state is new enough, and names the leader for the next read.
     pub async fn open(routing: &Routing, group: GroupId, owner: Option<OwnerKey>, attempt: u32) -> Result<Self> {
-        let Some(node) = routing.leader(group, attempt) else {
+        let Some(node) = routing.node_to_read_on(group, attempt) else {
             return Err(Error::new(ErrorKind::Unavailable, format!("no disk is known to hold group {}", group.0)));
         };
         let request = vec![OpenViewRequest { group, owner }.to_bytes()];
@@ -44,7 +44,10 @@ impl RemoteView {
             routing.set_leader_hint(group, None);
             Error::caused_by(ErrorKind::Unavailable, format!("read group {} on disk {}", group.0, node.0), error)
         })?;
-        let view = OpenViewAnswer::from_bytes(&answer)?.view;
+        let OpenViewAnswer { view, leader } = OpenViewAnswer::from_bytes(&answer)?;
+        if leader.is_some() {
+            routing.set_leader_hint(group, leader);
+        }
         Ok(Self { peers: routing.peers.clone(), node, view, runtime: Handle::current() })
     }
 

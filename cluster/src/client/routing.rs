@@ -73,33 +73,41 @@ impl Routing {
     /// Returns the leader of the group if it is known, and otherwise one of its voters, a different one for each
     /// attempt.
     pub fn leader(&self, group: GroupId, attempt: u32) -> Option<NodeId> {
-        let replica = self.current_group(group);
-        let known = match &replica {
-            Some(replica) => replica.leader_hint(),
-            None => {
-                // A stalled replica may have missed an election.
-                let last_followed = || match (attempt, group) {
-                    (0, GroupId::SYSTEM) => self.system.replica().leader_hint(),
-                    (0, _) => self.local_group(group).ok()?.leader_hint(),
-                    _ => None,
-                };
-                let hint = self.leader_hints.lock().get(&group).copied();
-                hint.or_else(last_followed).filter(|leader| *leader != self.node)
-            }
+        match self.current_group(group) {
+            Some(replica) => replica.leader_hint().or_else(|| self.voter(group, attempt, None)),
+            None => self.remote_leader(group, attempt).or_else(|| self.voter(group, attempt, Some(self.node))),
+        }
+    }
+
+    /// Returns another node that can answer a read of the group. Any voter can, but a split for load depends on the
+    /// reads that the leader has counted. Retries ignore the leader's hint, which other reads may have set again.
+    pub fn node_to_read_on(&self, group: GroupId, attempt: u32) -> Option<NodeId> {
+        let leader = self.remote_leader(group, attempt).filter(|leader| attempt == 0 && self.is_fast(*leader));
+        leader.or_else(|| self.voter(group, attempt, Some(self.node)))
+    }
+
+    /// Returns the leader of a group of which this node has no current replica, if it is known.
+    fn remote_leader(&self, group: GroupId, attempt: u32) -> Option<NodeId> {
+        // A stalled replica may have missed an election.
+        let last_followed = || match (attempt, group) {
+            (0, GroupId::SYSTEM) => self.system.replica().leader_hint(),
+            (0, _) => self.local_group(group).ok()?.leader_hint(),
+            _ => None,
         };
-        let is_candidate = |voter: NodeId| voter != self.node || replica.is_some();
-        known.or_else(|| {
-            let placement = self.placement.current();
-            // The record of a move names the new voters only after this node has left.
-            let may_have_left = self.groups.find(group).is_some_and(|own| own.is_leaving() || own.is_overdue());
-            let voters = if may_have_left { placement.replicas(group) } else { placement.voters(group).to_vec() };
-            // Those that seem to be up and fast come first.
-            let is_fast = |voter: NodeId| self.is_up(voter) && !self.peers.is_slow(voter);
-            let (up, down): (Vec<NodeId>, Vec<NodeId>) =
-                voters.iter().filter(|voter| is_candidate(**voter)).partition(|voter| is_fast(**voter));
-            let order = [up, down].concat();
-            (!order.is_empty()).then(|| order[attempt as usize % order.len()])
-        })
+        let hint = self.leader_hints.lock().get(&group).copied();
+        hint.or_else(last_followed).filter(|leader| *leader != self.node)
+    }
+
+    /// Returns a different voter for each attempt. Those that seem to be up and fast come first.
+    fn voter(&self, group: GroupId, attempt: u32, except: Option<NodeId>) -> Option<NodeId> {
+        let placement = self.placement.current();
+        // The record of a move names the new voters only after this node has left.
+        let may_have_left = self.groups.find(group).is_some_and(|own| own.is_leaving() || own.is_overdue());
+        let voters = if may_have_left { placement.replicas(group) } else { placement.voters(group).to_vec() };
+        let (fast, others): (Vec<NodeId>, Vec<NodeId>) =
+            voters.iter().filter(|voter| Some(**voter) != except).partition(|voter| self.is_fast(**voter));
+        let order = [fast, others].concat();
+        (!order.is_empty()).then(|| order[attempt as usize % order.len()])
     }
 
     /// Remembers the leader that an answer named. `None` means that the leader is not where it was expected.
@@ -135,5 +143,9 @@ impl Routing {
 
     fn is_up(&self, node: NodeId) -> bool {
         node == self.node || self.peers.is_up(node)
+    }
+
+    fn is_fast(&self, node: NodeId) -> bool {
+        self.is_up(node) && !self.peers.is_slow(node)
     }
 }

@@ -105,7 +105,8 @@ impl MetadataService {
         if let Some(owner) = owner {
             replica.count_work(owner);
         }
-        Ok(vec![OpenViewAnswer { view: self.views.open(view)? }.to_bytes()])
+        let answer = OpenViewAnswer { view: self.views.open(view)?, leader: replica.leader_hint() };
+        Ok(vec![answer.to_bytes_at(self.routing.level.current())])
     }
 
     async fn get(self: Arc<Self>, payload: Bytes) -> Result<Payload> {

@@ -44,10 +44,13 @@ pub struct OpenViewRequest {
     pub owner: Option<OwnerKey>,
 }
 
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("open view answer")]
 pub struct OpenViewAnswer {
     pub view: u64,
+    /// The leader, as far as the answering node knows.
+    #[since(level = 4)]
+    pub leader: Option<NodeId>,
 }
 
 /// The request of `VIEW_GET`.
@@ -101,7 +104,7 @@ mod tests {
     use std::fmt::Debug;
 
     use expect_test::expect;
-    use onggi_types::format::Record;
+    use onggi_types::format::{Level, Record};
 
     use crate::client::wire::*;
 
@@ -124,7 +127,7 @@ mod tests {
             bytes_of(ReadIndexRequest { group }),
             bytes_of(ReadIndexAnswer { index: 300 }),
             bytes_of(OpenViewRequest { group, owner: Some(OwnerKey(5)) }),
-            bytes_of(OpenViewAnswer { view }),
+            bytes_of(OpenViewAnswer { view, leader: None }),
             bytes_of(GetRequest { view, key: b"k".to_vec() }),
             bytes_of(GetAnswer { value: Some(b"v".to_vec()) }),
             bytes_of(ScanRequest { view, from: b"a".to_vec(), to: b"b".to_vec(), reverse: true, pairs_max: 16 }),
@@ -146,5 +149,12 @@ mod tests {
             close view request 0107
         "#]]
         .assert_eq(&all.concat());
+    }
+
+    #[test]
+    fn an_opened_view_names_the_leader_only_when_all_releases_can_read_that() {
+        let answer = OpenViewAnswer { view: 7, leader: Some(NodeId(2)) };
+        assert_eq!(answer.to_bytes_at(Level(3))[..], [1, 7]);
+        assert_eq!(answer.to_bytes_at(Level(4))[..], [2, 7, 1, 2]);
     }
 }

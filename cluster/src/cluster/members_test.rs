@@ -43,6 +43,7 @@ mod full_disks_test;
 mod held_view_test;
 mod recent_reads_test;
 mod releases_test;
+mod remote_reads_test;
 mod split_test;
 mod system_feed_test;
 mod tiers_test;
