@@ -23,6 +23,7 @@ mod nine_machines;
 mod node;
 mod node_logs;
 mod outages;
+mod own_process;
 pub(crate) mod planted;
 mod scale;
 mod seeded_random;
@@ -35,7 +36,6 @@ use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, available_parallelism};
@@ -53,6 +53,7 @@ use self::client::{Client, Records};
 use self::failing_disks::DiskFaults;
 use self::faults::{AllowedFaults, inject_faults, shrink};
 use self::node::Up;
+use self::own_process::in_own_process;
 use self::scale::Machines;
 use self::tiers::TieredVersions;
 use self::topologies::{TOPOLOGIES, Topology};
@@ -363,16 +364,10 @@ fn resume_if_panicked(result: std::result::Result<(), JoinError>) {
     }
 }
 
-/// Returns the result of a run in a separate process, because tokio's random numbers differ between the runtimes of one
-/// process.
+/// Returns the result of a run in a process of its own.
 fn run_in_subprocess(seed: u64) -> String {
-    let mut command = Command::new(std::env::current_exe().expect("this is a test binary"));
-    command
-        .args(["--exact", "simulation::one_run", "--nocapture", "--test-threads=1"])
-        .env(SEED_OF_ONE_RUN, seed.to_string());
-    let output = command.output().expect("starts");
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    assert!(output.status.success(), "{stderr}{stdout}\nfailed with ONGGI_TEST_SEED={seed}");
+    let stdout = own_process::run_test("simulation::one_run", SEED_OF_ONE_RUN, &seed.to_string());
+    let stdout = stdout.unwrap_or_else(|output| panic!("{output}\nfailed with ONGGI_TEST_SEED={seed}"));
     stdout.lines().find(|line| line.starts_with("Ending")).expect("an ending").to_owned()
 }
 
@@ -401,27 +396,31 @@ fn the_seeds_of_mirrors_run_mirrors() {
 
 #[test]
 fn without_trouble_everything_is_answered() {
-    let ending = run(
-        1,
-        Scenario {
-            nodes: 3,
-            groups: 2,
-            allowed: AllowedFaults::NOTHING,
-            fault_time: FAULT_TIME,
-            ..Scenario::from_seed(1)
-        },
-    );
-    assert!(ending.operations > 100, "{}", ending.operations);
-    assert!(!ending.events.iter().any(|event| event.contains("Unknown")), "{:#?}", ending.events);
+    in_own_process(|| {
+        let ending = run(
+            1,
+            Scenario {
+                nodes: 3,
+                groups: 2,
+                allowed: AllowedFaults::NOTHING,
+                fault_time: FAULT_TIME,
+                ..Scenario::from_seed(1)
+            },
+        );
+        assert!(ending.operations > 100, "{}", ending.operations);
+        assert!(!ending.events.iter().any(|event| event.contains("Unknown")), "{:#?}", ending.events);
+    });
 }
 
 #[test]
 fn a_disk_that_is_marked_failed_is_rebuilt_at_once_and_a_silent_one_later() {
-    for is_marked_failed in [true, false] {
-        testing::simulate(3, async || {
-            failing_disks::check_begin_of_rebuild(Scenario::from_seed(3), is_marked_failed).await
-        });
-    }
+    in_own_process(|| {
+        for is_marked_failed in [true, false] {
+            testing::simulate(3, async || {
+                failing_disks::check_begin_of_rebuild(Scenario::from_seed(3), is_marked_failed).await
+            });
+        }
+    });
 }
 
 #[test]

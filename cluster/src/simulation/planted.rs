@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::panic::catch_unwind;
 
 use super::faults::AllowedFaults;
+use super::own_process::in_own_process;
 use super::{BRIEF_FAULT_TIME, Scenario, run, tiers};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +32,8 @@ impl Fault {
     }
 }
 
-/// Returns the message with which a calm run with a tier fails.
-fn failure_with(fault: Fault) -> String {
+/// Checks that a calm run with a tier fails with one of these messages.
+fn check_noticed(fault: Fault, messages: &[&str]) {
     // All nodes of this seed begin with the newest release. Without a crash, an older one would never be upgraded.
     const SEED: u64 = 12;
     let allowed = AllowedFaults { ranges: true, ..AllowedFaults::NOTHING };
@@ -44,24 +45,26 @@ fn failure_with(fault: Fault) -> String {
         ..Scenario::from_seed(SEED)
     };
     assert!(tiers::has_tier(SEED, scenario));
-    let panic = catch_unwind(|| run(SEED, scenario)).expect_err("the simulation has not noticed the fault");
-    panic.downcast_ref::<String>().cloned().unwrap_or_default()
+    in_own_process(|| {
+        let Err(panic) = catch_unwind(|| run(SEED, scenario)) else {
+            panic!("the simulation has not noticed the fault")
+        };
+        let failure = panic.downcast_ref::<String>().cloned().unwrap_or_default();
+        assert!(messages.iter().any(|message| failure.contains(message)), "{failure}");
+    });
 }
 
 #[test]
 fn a_scan_that_deletes_referenced_blobs_is_noticed() {
-    let failure = failure_with(Fault::IgnoresReferences);
-    assert!(failure.contains("the remote lacks") || failure.contains("is missing in its remote tier"), "{failure}");
+    check_noticed(Fault::IgnoresReferences, &["the remote lacks", "is missing in its remote tier"]);
 }
 
 #[test]
 fn orphans_that_stay_on_the_remote_are_noticed() {
-    let failure = failure_with(Fault::NeverDeletes);
-    assert!(failure.contains("nothing references") || failure.contains("the remote is empty"), "{failure}");
+    check_noticed(Fault::NeverDeletes, &["nothing references", "the remote is empty"]);
 }
 
 #[test]
 fn a_move_that_copies_nothing_is_noticed() {
-    let failure = failure_with(Fault::SkipsCopies);
-    assert!(failure.contains("has not reached its place"), "{failure}");
+    check_noticed(Fault::SkipsCopies, &["has not reached its place"]);
 }

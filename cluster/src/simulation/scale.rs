@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use self::progress::{Progress, processor_time};
 use self::traffic::Traffic;
 use super::faults::AllowedFaults;
+use super::own_process::in_own_process;
 use super::world::World;
 use super::{FAULT_TIME, Scenario, node_logs, number, run};
 use crate::cluster::Cluster;
@@ -42,34 +43,38 @@ pub struct Machines {
 
 #[test]
 fn an_idle_machine_makes_no_more_calls_in_a_larger_cluster_and_its_loss_is_repaired() {
-    let window = Duration::from_secs(10);
-    let small = testing::simulate(SEED, async || {
-        let world = idle_cluster(10, 2, 10).await;
-        let calls = observe(&world, window).await.calls_per_machine_and_second();
-        stop(&world).await;
-        calls
-    });
-    testing::simulate(SEED, async || {
-        let world = idle_cluster(24, 2, 24).await;
-        let large = observe(&world, window).await.calls_per_machine_and_second();
-        assert!(small > 0.0 && large <= 2.0 * small, "{large} calls among 24 machines, and {small} among ten");
-        let loss = machine_loss::lose_a_machine(&world).await;
-        machine_loss::check_repair(&world, loss).await;
-        stop(&world).await;
+    in_own_process(|| {
+        let window = Duration::from_secs(10);
+        let small = testing::simulate(SEED, async || {
+            let world = idle_cluster(10, 2, 10).await;
+            let calls = observe(&world, window).await.calls_per_machine_and_second();
+            stop(&world).await;
+            calls
+        });
+        testing::simulate(SEED, async || {
+            let world = idle_cluster(24, 2, 24).await;
+            let large = observe(&world, window).await.calls_per_machine_and_second();
+            assert!(small > 0.0 && large <= 2.0 * small, "{large} calls among 24 machines, and {small} among ten");
+            let loss = machine_loss::lose_a_machine(&world).await;
+            machine_loss::check_repair(&world, loss).await;
+            stop(&world).await;
+        });
     });
 }
 
 #[test]
 fn whole_machines_keep_the_promises_under_random_faults() {
-    let scenario = Scenario {
-        machines: Some(Machines { disks_each: 2, has_default_intervals: false }),
-        // The disks of each process are fixed, so no disk joins or leaves.
-        allowed: AllowedFaults { members: false, ..AllowedFaults::ALL },
-        fault_time: FAULT_TIME,
-        ..idle_scenario(12, 2, 3)
-    };
-    let ending = run(number("ONGGI_TEST_SEED").unwrap_or(SEED), scenario);
-    assert!(ending.operations > 100, "{}", ending.operations);
+    in_own_process(|| {
+        let scenario = Scenario {
+            machines: Some(Machines { disks_each: 2, has_default_intervals: false }),
+            // The disks of each process are fixed, so no disk joins or leaves.
+            allowed: AllowedFaults { members: false, ..AllowedFaults::ALL },
+            fault_time: FAULT_TIME,
+            ..idle_scenario(12, 2, 3)
+        };
+        let ending = run(number("ONGGI_TEST_SEED").unwrap_or(SEED), scenario);
+        assert!(ending.operations > 100, "{}", ending.operations);
+    });
 }
 
 #[test]

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::key_ranges::pause;
 use super::lasting_objects::SIZES;
-use super::node::{CLUSTER, Up};
+use super::node::{CLUSTER, GRACE, Up};
 use super::world::{World, root_change};
 use super::{Scenario, bodies, failing_disks, invariants};
 use crate::client::Route;
@@ -49,6 +49,9 @@ const VERSIONS_MIN: usize = 4;
 const VERSIONS_MAX: usize = 12;
 /// The length of the day for which a copy is restored.
 const DAY_MS: u64 = 4000;
+/// A scan that takes a blob for an orphan deletes it within this time: one grace period until the blob is old enough, one
+/// until the scan trusts its finding, and the pauses between the scans.
+const SCANNED_WITHIN: Duration = GRACE.saturating_mul(3);
 const UNRELIABLE: Faults = Faults {
     drop_before: 0.05,
     drop_after: 0.05,
@@ -253,8 +256,8 @@ impl TieredVersions {
         Ok(())
     }
 
-    /// Fills the tier, reads every version through every node, empties the tier, and reads them again while the remote
-    /// is down. Call this when the cluster has converged.
+    /// Fills the tier, lets it be scanned, reads every version through every node, empties the tier, and reads them again
+    /// while the remote is down. Call this when the cluster has converged.
     pub async fn check(mut self) {
         let Some(location) = self.location else { return };
         let world = self.world.clone();
@@ -262,6 +265,7 @@ impl TieredVersions {
         // The operator may have drained the tier last, and then no version has had to reach it.
         self.change_tier(&up, TierChange::SetTier { class: CLASS, location }).await.expect("sets");
         invariants::converge(&world).await;
+        tokio::time::sleep(SCANNED_WITHIN).await;
         self.read_all().await;
         self.change_tier(&up, TierChange::DrainTier { class: CLASS }).await.expect("drains");
         failing_disks::until(&world, "the remote is empty", || world.remote().objects_without_marks().is_empty()).await;
