@@ -8,7 +8,7 @@ export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
 export CARGO_MAKEFLAGS :=
 # Tests that cannot run on this machine add a line to this file.
 export ONGGI_NOT_TESTED := $(abspath $(CARGO_TARGET_DIR))/not-tested.txt
-# The client tests that have failed, with the beginning of their messages.
+# The tests of clients and of the web page that have failed, with the beginning of their messages.
 export ONGGI_FAILED_TESTS := $(abspath $(CARGO_TARGET_DIR))/failed-tests.txt
 # The output of the Rust tests, from which `make test` repeats the failures at its end.
 RUST_TEST_LOG := $(abspath $(CARGO_TARGET_DIR))/rust-tests.log

@@ -4,7 +4,7 @@
 //
 //     ONGGI_BIN=target/debug/onggi node tests/console/browser.mjs [SUITE…]
 import { execFileSync, spawnSync } from 'node:child_process'
-import { copyFileSync, existsSync, mkdirSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdirSync, readdirSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 
@@ -22,7 +22,7 @@ mkdirSync(room, { recursive: true })
 for (const name of ['package.json', 'package-lock.json']) copyFileSync(join(here, name), join(room, name))
 execFileSync('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd: room, stdio: ['ignore', 'ignore', 'inherit'] })
 
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'account', 'factors', 'sharing', 'teams', 'spaces', 'teamwork', 'comments', 'giving', 'buckets', 'operators', 'directory', 'mail', 'access', 'cluster', 'remotes']
+const all = readdirSync(here).flatMap((file) => /^(.+)\.test\.mjs$/.exec(file)?.[1] ?? [])
 const named = process.argv.slice(2)
 const suites = named.length > 0 ? named : all
 const passed = [
@@ -36,8 +36,9 @@ function run(names, executable) {
   if (names.length === 0) return true
   const files = names.map((name) => join(here, `${name}.test.mjs`))
   const env = { ...process.env, ONGGI_BROWSER: executable, ONGGI_BROWSER_MODULES: room }
+  const reporters = ['spec', join(here, 'failures.mjs')].flatMap((name) => [`--test-reporter=${name}`, '--test-reporter-destination=stdout'])
   // Sequentially, because each suite runs a node and a browser.
-  return spawnSync(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=spec', ...files], { env, stdio: 'inherit' }).status === 0
+  return spawnSync(process.execPath, ['--test', '--test-concurrency=1', ...reporters, ...files], { env, stdio: 'inherit' }).status === 0
 }
 
 function program(...names) {

@@ -9,6 +9,7 @@ export const rootPassword = 'of-the-browser-tests'
 const keys = { ONGGI_ROOT_ACCESS_KEY: 'browser-tests', ONGGI_ROOT_SECRET_KEY: rootPassword, ONGGI_STORAGE_DETECT_DEVICES: 'false' }
 const minioKeys = { MINIO_ROOT_USER: 'browser-tests', MINIO_ROOT_PASSWORD: rootPassword, ONGGI_STORAGE_DETECT_DEVICES: 'false' }
 const START_MS_MAX = 120_000
+const SHOWN_LOG_LINES_MAX = 20
 
 export class Node {
   #folder = mkdtempSync(join(tmpdir(), 'onggi-browser-'))
@@ -72,6 +73,10 @@ export class Node {
   async end() {
     await this.kill()
     rmSync(this.#folder, { recursive: true })
+  }
+
+  endOfLog() {
+    return readFileSync(this.#log, 'utf8').split('\n').slice(-SHOWN_LOG_LINES_MAX).join('\n')
   }
 
   get #data() {

@@ -8,6 +8,7 @@ export const modules = createRequire(join(process.env.ONGGI_BROWSER_MODULES, 'pa
 const { chromium } = modules('playwright-core')
 const axe = readFileSync(modules.resolve('axe-core/axe.min.js'), 'utf8')
 const PATIENCE_MS = 120_000
+const SHOWN_REQUESTS_MAX = 10
 
 export class Browser {
   static async start() {
@@ -32,6 +33,7 @@ export class Browser {
 
 export class Person {
   complaints = []
+  #failedRequests = []
 
   static async at(context) {
     const person = new Person()
@@ -45,6 +47,16 @@ export class Person {
     this.page.on('pageerror', (error) => this.complaints.push(error.message))
     // Failed requests are expected. All other errors in the console are bugs of the page.
     this.page.on('console', (line) => line.type() === 'error' && !line.text().startsWith('Failed to load resource') && this.complaints.push(line.text()))
+    const note = (request, result) => this.#failedRequests.push(`${request.method()} ${request.url()}: ${result}`)
+    this.page.on('response', (response) => response.status() >= 400 && note(response.request(), response.status()))
+    this.page.on('requestfailed', (request) => note(request, request.failure().errorText))
+  }
+
+  /** Returns what may explain a failed test: the address, the open dialogs, and the last requests that failed. */
+  async describe() {
+    const dialogs = await this.page.locator('dialog[open]').allInnerTexts().catch((error) => [error.message])
+    const requests = this.#failedRequests.slice(-SHOWN_REQUESTS_MAX)
+    return [`page: ${this.page.url()}`, `dialogs: ${JSON.stringify(dialogs)}`, 'failed requests:', ...requests].join('\n')
   }
 
   /** Crashes the page, as when memory runs out, and opens a new one. */
