@@ -3,6 +3,9 @@ import { after, afterEach, before } from 'node:test'
 import { Node, user } from './node.mjs'
 import { Browser } from './person.mjs'
 
+// A page that hangs never describes itself.
+const DESCRIBE_MS_MAX = 30_000
+
 /** `options` are those of the node. */
 export function stage(take, options) {
   let node, browser, ana
@@ -16,9 +19,12 @@ export function stage(take, options) {
     await take({ node, browser, ana })
   })
 
-  afterEach(async (test) => {
-    if (ana && !test.passed) console.log(`${await ana.describe()}\nlog of the server:\n${node.endOfLog()}`)
-  })
+  const explainFailure = async (test) => {
+    if (!ana || test.passed) return
+    console.log(`log of the server:\n${node.endOfLog()}`)
+    console.log(await ana.describe())
+  }
+  afterEach(explainFailure, { timeout: DESCRIBE_MS_MAX })
 
   after(async () => {
     await browser?.end()
