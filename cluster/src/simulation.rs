@@ -23,7 +23,6 @@ mod nine_machines;
 mod node;
 mod node_logs;
 mod outages;
-mod own_process;
 pub(crate) mod planted;
 mod scale;
 mod seeded_random;
@@ -53,7 +52,6 @@ use self::client::{Client, Records};
 use self::failing_disks::DiskFaults;
 use self::faults::{AllowedFaults, inject_faults, shrink};
 use self::node::Up;
-use self::own_process::in_own_process;
 use self::scale::Machines;
 use self::tiers::TieredVersions;
 use self::topologies::{TOPOLOGIES, Topology};
@@ -61,7 +59,8 @@ use self::world::World;
 use self::wrong_clocks::LockedVersions;
 use crate::id::NodeId;
 use crate::peer::memory::Calls;
-use crate::testing;
+use crate::testing::own_process::{self, in_own_process};
+use crate::testing::{self, simulate_in_this_process};
 
 /// The seeds of `make test`, besides one for each of the first topologies. The first 24 have every plain cluster twice,
 /// and the later ones add accidents and disk faults that those lack. `make soak` runs all seeds up to its limit.
@@ -227,8 +226,9 @@ fn topology_of(seed: u64) -> Option<Topology> {
 fn run(seed: u64, scenario: Scenario) -> Ending {
     // The world is kept outside the simulation so that its events can be printed if the run fails.
     let world: Arc<Mutex<Option<World>>> = Arc::default();
-    let ending =
-        catch_unwind(AssertUnwindSafe(|| testing::simulate(seed, async || simulate(seed, scenario, &world).await)));
+    let ending = catch_unwind(AssertUnwindSafe(|| {
+        simulate_in_this_process(seed, async || simulate(seed, scenario, &world).await)
+    }));
     ending.unwrap_or_else(|panic| {
         let events = world.lock().as_ref().map(World::events).unwrap_or_default();
         let shown = events.len().saturating_sub(EVENTS_SHOWN);
@@ -414,13 +414,11 @@ fn without_trouble_everything_is_answered() {
 
 #[test]
 fn a_disk_that_is_marked_failed_is_rebuilt_at_once_and_a_silent_one_later() {
-    in_own_process(|| {
-        for is_marked_failed in [true, false] {
-            testing::simulate(3, async || {
-                failing_disks::check_begin_of_rebuild(Scenario::from_seed(3), is_marked_failed).await
-            });
-        }
-    });
+    for is_marked_failed in [true, false] {
+        testing::simulate(3, async || {
+            failing_disks::check_begin_of_rebuild(Scenario::from_seed(3), is_marked_failed).await
+        });
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Test support: a storage engine in a directory of its own, and a cluster that uses it.
 
+pub mod own_process;
+
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -121,8 +123,13 @@ pub async fn create_user(cluster: &Cluster, name: &str) -> Outcome {
 }
 
 /// Runs `work` in simulated time, which passes only while all tasks wait, so that nothing times out on a slow machine.
-/// The same seed gives the same random numbers.
-pub fn simulate<T: Send>(seed: u64, work: impl AsyncFnOnce() -> T + Send) -> T {
+/// The same seed gives the same run, because the calling test gets a process of its own.
+pub fn simulate(seed: u64, work: impl AsyncFnOnce() + Send) {
+    own_process::in_own_process(|| simulate_in_this_process(seed, work));
+}
+
+/// Like `simulate`, for a caller that already has its [own process](own_process).
+pub fn simulate_in_this_process<T: Send>(seed: u64, work: impl AsyncFnOnce() -> T + Send) -> T {
     simulation::run(seed, || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(work())

@@ -71,5 +71,5 @@ async fn the_stores_pass_the_suite_of_openraft() {
 
 #[test]
 fn the_stores_of_a_simulation_pass_it_too() {
-    simulate(1, async || Suite::test_all(Stores::Simulated).await).expect("the suite passes");
+    simulate(1, async || Suite::test_all(Stores::Simulated).await.expect("the suite passes"));
 }

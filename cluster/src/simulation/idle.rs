@@ -14,10 +14,10 @@ use tokio::time::sleep;
 
 use super::client::Records;
 use super::faults::AllowedFaults;
-use super::own_process::simulate_in_own_process;
 use super::world::World;
 use super::{Scenario, run_scenario};
 use crate::id::NodeId;
+use crate::testing::simulate;
 
 const SEED: u64 = 5;
 /// With two groups, `node::open` gives these nodes hard disks.
@@ -30,7 +30,7 @@ const PERIODS_MAX: usize = 4;
 
 #[test]
 fn idle_hard_disks_are_left_alone_until_a_stop_saves_the_time() {
-    simulate_in_own_process(SEED, async || {
+    simulate(SEED, async || {
         let scenario = Scenario {
             nodes: 3,
             groups: 2,

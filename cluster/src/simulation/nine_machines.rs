@@ -10,19 +10,19 @@ use onggi_types::format::Level;
 
 use super::client::{Client, Records};
 use super::faults::AllowedFaults;
-use super::own_process::simulate_in_own_process;
 use super::world::World;
 use super::{CLIENTS, Scenario, failing_disks, invariants, run_scenario};
 use crate::id::NodeId;
 use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
+use crate::testing::simulate;
 
 const SEED: u64 = 5;
 
 #[test]
 fn two_groups_are_split_at_the_same_time() {
-    simulate_in_own_process(SEED, async || {
+    simulate(SEED, async || {
         let scenario = Scenario {
             nodes: 9,
             groups: 3,

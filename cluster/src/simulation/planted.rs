@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::panic::catch_unwind;
 
 use super::faults::AllowedFaults;
-use super::own_process::in_own_process;
 use super::{BRIEF_FAULT_TIME, Scenario, run, tiers};
+use crate::testing::own_process::in_own_process;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {

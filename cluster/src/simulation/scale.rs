@@ -19,12 +19,12 @@ use tokio::time::{Instant, sleep};
 use self::progress::{Progress, processor_time};
 use self::traffic::Traffic;
 use super::faults::AllowedFaults;
-use super::own_process::in_own_process;
 use super::world::World;
 use super::{FAULT_TIME, Scenario, node_logs, number, run};
 use crate::cluster::Cluster;
 use crate::id::{GroupId, NodeId};
-use crate::testing;
+use crate::testing::own_process::in_own_process;
+use crate::testing::simulate_in_this_process;
 
 /// This seed has no accident, no spread buckets and no wrong clocks.
 const SEED: u64 = 1;
@@ -45,13 +45,13 @@ pub struct Machines {
 fn an_idle_machine_makes_no_more_calls_in_a_larger_cluster_and_its_loss_is_repaired() {
     in_own_process(|| {
         let window = Duration::from_secs(10);
-        let small = testing::simulate(SEED, async || {
+        let small = simulate_in_this_process(SEED, async || {
             let world = idle_cluster(10, 2, 10).await;
             let calls = observe(&world, window).await.calls_per_machine_and_second();
             stop(&world).await;
             calls
         });
-        testing::simulate(SEED, async || {
+        simulate_in_this_process(SEED, async || {
             let world = idle_cluster(24, 2, 24).await;
             let large = observe(&world, window).await.calls_per_machine_and_second();
             assert!(small > 0.0 && large <= 2.0 * small, "{large} calls among 24 machines, and {small} among ten");
@@ -85,7 +85,7 @@ fn work_of_an_idle_machine() {
     let groups = u32::try_from(number("ONGGI_TEST_GROUPS").unwrap_or(10 * machines)).expect("a number of groups");
     let window = Duration::from_secs(number("ONGGI_TEST_SECONDS").unwrap_or(20));
     assert!(machines >= MACHINES_MIN && disks_each > 0, "this needs {MACHINES_MIN} machines, each with a disk");
-    testing::simulate(SEED, async || {
+    simulate_in_this_process(SEED, async || {
         let _journal = node_logs::begin();
         let world = idle_cluster(machines, disks_each, groups).await;
         observe(&world, window).await;

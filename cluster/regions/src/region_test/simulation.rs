@@ -9,7 +9,8 @@ mod seeded_random;
 
 use onggi_cluster::MetadataClient;
 use onggi_cluster::remote::memory::{Faults, MemoryRemote, add_remote};
-use onggi_cluster::testing::simulate;
+use onggi_cluster::testing::own_process::{each_in_own_process, in_own_process};
+use onggi_cluster::testing::simulate_in_this_process;
 use onggi_metadata::bucket_range::{Edge, Goal};
 use onggi_metadata::id::VersionId;
 use onggi_metadata::object::Pairs;
@@ -235,7 +236,7 @@ impl Simulation {
 }
 
 fn run(seed: u64, scenario: Scenario) -> Result<usize, String> {
-    simulate(seed, async move || {
+    simulate_in_this_process(seed, async move || {
         let mut simulation = Simulation::start(seed, scenario).await;
         simulation.run().await;
         let result = simulation.check().await;
@@ -248,21 +249,23 @@ fn run(seed: u64, scenario: Scenario) -> Result<usize, String> {
 fn whatever_fails_a_mirror_keeps_the_order_of_writes() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("is a number"));
     let all = 1..=number("ONGGI_TEST_SEEDS").unwrap_or(SEEDS);
-    for seed in number("ONGGI_TEST_SEED").map_or(all, |seed| seed..=seed) {
+    each_in_own_process(number("ONGGI_TEST_SEED").map_or(all, |seed| seed..=seed), |seed| {
         let scenario = Scenario::from_seed(seed);
         println!("seed {seed}: {scenario:?}");
         let changes = run(seed, scenario).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
         println!("the remote has made {changes} changes");
         assert!(changes >= KEYS, "seed {seed}: the run has tested nothing");
-    }
+    });
 }
 
 /// Without signatures that expire, the sender can only repair what late requests have done.
 #[test]
 fn the_simulation_notices_requests_that_land_late() {
-    let late_max = Duration::from_secs(30);
-    let faults = Faults { ignores_conditions: true, ignores_expiry: true, late_max, ..UNRELIABLE };
-    let fault = run(2, Scenario { faults, ..Scenario::from_seed(2) }).expect_err("passes");
-    let effects = ["an older write has landed", "a retry has added a version"];
-    assert!(effects.iter().any(|effect| fault.starts_with(effect)), "{fault}");
+    in_own_process(|| {
+        let late_max = Duration::from_secs(30);
+        let faults = Faults { ignores_conditions: true, ignores_expiry: true, late_max, ..UNRELIABLE };
+        let fault = run(2, Scenario { faults, ..Scenario::from_seed(2) }).expect_err("passes");
+        let effects = ["an older write has landed", "a retry has added a version"];
+        assert!(effects.iter().any(|effect| fault.starts_with(effect)), "{fault}");
+    });
 }
