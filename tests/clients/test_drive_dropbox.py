@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from drive_user import sign_up, sign_up_in
+from drive_user import administer, s3_of, sign_up, sign_up_in
 
 BLOCK = 4 << 20
 
@@ -179,6 +179,20 @@ def test_a_session_of_pieces_side_by_side(sdk, client):
     made = client.files_upload_session_finish(b"", cursor(len(data)), commit)
     assert (made.size, made.content_hash) == (len(data), content_hash(data))
     assert client.files_download("/dropbox/concurrent.bin")[1].content == data
+
+
+def test_a_drive_that_is_made_again_has_the_hashes_of_its_own_files(sdk, drive_server, monkeypatch):
+    binary = Path(os.environ["ONGGI_BIN"])
+    user = sign_up(binary, drive_server, "anew")
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(user.ca_file))
+    client = sdk.Dropbox(oauth2_access_token=user.token, ca_certs=str(user.ca_file))
+    s3 = s3_of(binary, drive_server, "anew")
+    for data in (b"first", b"second"):
+        # The first use creates the drive.
+        assert client.files_list_folder("").entries == []
+        s3.put_object(Bucket="anew--drive", Key="a.txt", Body=data)
+        assert client.files_get_metadata("/a.txt").content_hash == content_hash(data)
+        administer(binary, drive_server, "bucket", "delete", "anew--drive", "--with-objects")
 
 
 def test_a_batch_of_small_files(sdk, client):

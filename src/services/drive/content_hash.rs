@@ -249,8 +249,9 @@ const CONCURRENT_COMPUTATIONS_MAX: usize = 2;
 /// it is reached, computed ones are dropped, and computed again when they are needed.
 const CACHED_MAX: usize = 20_000;
 
-/// User, entry and revision. The content of a revision never changes.
-type Key = (UserId, EntryId, u64);
+/// User, entry, revision and the digest of its ETag. The content of a revision never changes, but a drive that is deleted
+/// and created again uses the same numbers.
+type Key = (UserId, EntryId, u64, [u8; 16]);
 
 /// A hash that is being computed. The result is `None` if the file could not be read.
 type PendingHash = Shared<BoxFuture<'static, Option<[u8; 32]>>>;
@@ -282,7 +283,8 @@ impl DriveService {
             if let EntryKind::File(file) = &mut entry.record.kind
                 && file.head.content_hash.is_none()
             {
-                missing.push((self.late_hash(actor, id, file.head.rev)?, &mut file.head.content_hash));
+                missing
+                    .push((self.late_hash(actor, id, file.head.rev, file.head.etag.md5)?, &mut file.head.content_hash));
             }
         }
         for (hash, slot) in missing {
@@ -294,7 +296,7 @@ impl DriveService {
     /// Sets the content hash of one revision, which need not be the head.
     pub async fn fill_content_hash(&self, actor: &Actor, entry: &Entry, revision: &mut RevisionRecord) -> Result<()> {
         if revision.content_hash.is_none() {
-            let hash = self.late_hash(actor, entry.record.id, revision.rev)?;
+            let hash = self.late_hash(actor, entry.record.id, revision.rev, revision.etag.md5)?;
             revision.content_hash = Some(self.wait_for(hash, Instant::now() + WAIT_MAX).await?);
         }
         Ok(())
@@ -308,8 +310,8 @@ impl DriveService {
     }
 
     /// Returns the cached computation of a hash, or starts it. Fails with `HashPending` if too many hashes are pending.
-    fn late_hash(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<PendingHash> {
-        let key = (actor.principal.user, entry, rev);
+    fn late_hash(&self, actor: &Actor, entry: EntryId, rev: u64, digest: [u8; 16]) -> Result<PendingHash> {
+        let key = (actor.principal.user, entry, rev, digest);
         let mut cache = self.late_hashes.cache.lock();
         match cache.get(&key) {
             // A failed computation is repeated.
