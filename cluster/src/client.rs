@@ -303,6 +303,11 @@ impl MetadataClient {
         self.inner.reader.wait_for_system_index_after(index).await
     }
 
+    /// Returns whether the cluster has more than one machine, as far as this node knows.
+    pub fn has_other_machines(&self) -> bool {
+        self.inner.proposer.placement().has_hosts(2)
+    }
+
     /// Returns the group of the owner, as far as this node knows it.
     pub fn group_of(&self, owner: OwnerKey) -> GroupId {
         self.inner.reader.group_of(owner)

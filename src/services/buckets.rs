@@ -281,9 +281,7 @@ impl BucketService {
         }
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
         let change = OwnerChange::SetBucketSetting { bucket: bucket.id, setting };
-        self.metadata.commit(&principal.credential_check, owner, change).await?;
-        self.policies.clear_owner_cache();
-        Ok(())
+        self.metadata.commit(&principal.credential_check, owner, change).await.map(drop)
     }
 
     /// Adds or replaces the tags in `set`, and removes those named in `remove`.

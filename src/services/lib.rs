@@ -20,6 +20,7 @@ pub mod rate_limits;
 pub mod remotes;
 pub mod replication;
 pub mod request_scope;
+pub mod settings_cache;
 pub mod sources;
 pub mod tiers;
 
@@ -39,7 +40,7 @@ pub use name::{BucketName, ObjectKey, ObjectTarget};
 pub use objects::body::{Body, BodyClaims, BodyPiece, ChecksumClaim};
 pub use objects::found::{FoundObject, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use access::authorization::PolicyService;
@@ -82,6 +83,7 @@ use remotes::RemoteService;
 use replication::ReplicationService;
 use replication::outbox::OutboxService;
 use replication::regions::RegionService;
+use settings_cache::{Machines, SettingsCache};
 use sources::{SourceCalls, SourceService};
 use tiers::TierService;
 
@@ -139,6 +141,10 @@ pub struct ServiceOptions {
     pub dialect: Arc<dialect::DialectState>,
     /// Shared by the nodes of a process.
     pub source_calls: Arc<SourceCalls>,
+    /// Shared by the nodes of a process.
+    pub settings_cache: Arc<SettingsCache>,
+    /// `None` in tests without a server.
+    pub machines: Option<Weak<dyn Machines>>,
     /// The length of a day for new lifecycle rules, in tests.
     pub lifecycle_day: Option<Duration>,
     /// Whether new buckets start with `IgnorePublicAcls`.
@@ -164,7 +170,7 @@ impl Services {
         let tiers = Tiers::new(metadata.clone(), data.clone());
         let key_ranges = KeyRangeService::new(metadata.clone());
         let client = metadata.clone();
-        let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
+        let metadata = MetadataAccess::new(metadata, options.dialect, options.settings_cache, options.machines);
         let places = remotes::Places::new(metadata.clone(), client.remotes(), membership.cluster_id());
         let remotes = RemoteService::new(metadata.clone(), client.remotes(), places.clone(), master_key);
         let encryption = EncryptionService::new(metadata.clone(), keys);
@@ -225,7 +231,7 @@ impl Services {
             outboxes: OutboxService::new(metadata.clone(), client),
             replication: ReplicationService::new(metadata.clone(), places),
             lifecycle: LifecycleService::new(metadata.clone(), options.lifecycle_day),
-            notifications: NotificationService::new(metadata.clone(), master_key, read_events.clone()),
+            notifications: NotificationService::new(metadata.clone(), master_key),
             live_events,
             read_events,
             listing: ListingService::new(metadata.clone(), sources.clone()),
@@ -241,3 +247,6 @@ impl Services {
         }
     }
 }
+
+#[cfg(test)]
+mod testing;

@@ -8,7 +8,7 @@ mod bucket_reads;
 pub(crate) mod early_checks;
 mod full_owners;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::field::Field;
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::limits::{check_text, check_texts};
 use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::VersionOptions;
@@ -41,6 +42,7 @@ use crate::dialect::DialectState;
 use crate::error::{Error, Result};
 use crate::metadata_access::full_owners::FullOwners;
 use crate::name::BucketName;
+use crate::settings_cache::{self, Machines, SettingsCache};
 use crate::short_cache::ShortCache;
 use onggi_admission::ticket;
 use onggi_observability::access;
@@ -59,6 +61,8 @@ pub(super) struct MetadataAccess {
     pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
     pub dialect_state: Arc<DialectState>,
     pub full_owners: Arc<FullOwners>,
+    pub settings_cache: Arc<SettingsCache>,
+    machines: Option<Weak<dyn Machines>>,
 }
 
 /// A consistent snapshot of a bucket that the principal may use, or of one of its key ranges, with the result of a query.
@@ -74,18 +78,21 @@ pub(super) struct Lookup<T> {
 }
 
 impl MetadataAccess {
-    pub fn new(client: MetadataClient) -> Self {
+    pub fn new(
+        client: MetadataClient,
+        dialect_state: Arc<DialectState>,
+        settings_cache: Arc<SettingsCache>,
+        machines: Option<Weak<dyn Machines>>,
+    ) -> Self {
         Self {
             client,
             owner_key_cache: Arc::default(),
             teams: Arc::default(),
-            dialect_state: Arc::default(),
+            dialect_state,
             full_owners: Arc::default(),
+            settings_cache,
+            machines,
         }
-    }
-
-    pub fn with_dialect(self, dialect_state: Arc<DialectState>) -> Self {
-        Self { dialect_state, ..self }
     }
 
     pub fn dialect(&self) -> Dialect {
@@ -217,7 +224,9 @@ impl MetadataAccess {
 
     pub async fn delete_bucket(&self, owner: UserId, name: &BucketName) -> Result<()> {
         let _step = access::commit_step();
-        refusal_to_error(self.client.delete_bucket(owner, name.as_str().to_owned()).await?).map(drop)
+        refusal_to_error(self.client.delete_bucket(owner, name.as_str().to_owned()).await?)?;
+        self.expire_cached_settings().await;
+        Ok(())
     }
 
     /// Deletes a bucket with all its content.
@@ -225,10 +234,24 @@ impl MetadataAccess {
         let _step = access::commit_step();
         match self.client.drop_bucket(owner, name.as_str().to_owned()).await? {
             Outcome::Refused(refusal @ (Refusal::VersionLocked | Refusal::TooManyToCheck { .. })) => {
-                Err(Error::BucketNotDeletable { bucket: name.to_string(), refusal })
+                return Err(Error::BucketNotDeletable { bucket: name.to_string(), refusal });
             }
-            outcome => refusal_to_error(outcome).map(drop),
-        }
+            outcome => refusal_to_error(outcome)?,
+        };
+        self.expire_cached_settings().await;
+        Ok(())
+    }
+
+    /// Completes a change of the settings that has not reached every key range. A request that finds its change already
+    /// made in the bucket's home must call this, because it may be the retry of such a change.
+    pub async fn share_settings(&self, home: BucketSpace) -> Result<()> {
+        Ok(self.client.share_settings(home).await?)
+    }
+
+    /// Returns when no machine has cached settings from before the call. Boxed, because few commits need it.
+    fn expire_cached_settings(&self) -> BoxFuture<'_, ()> {
+        let other_machines = if self.client.has_other_machines() { self.machines.as_ref() } else { None };
+        Box::pin(self.settings_cache.expire_everywhere(other_machines))
     }
 
     /// Deletes a user. With `with_files`, also deletes the user's buckets and their content.
@@ -356,7 +379,13 @@ impl MetadataAccess {
             let _step = access::commit_step();
             check_texts(&change, self.dialect())?;
             let owner = if let Change::Owner { owner, .. } = &change { Some(*owner) } else { None };
-            match (self.client.commit_for(request, change).await?, owner) {
+            let outdates_cache =
+                matches!(&change, Change::Owner { change, .. } if settings_cache::is_outdated_by(change));
+            let outcome = self.client.commit_for(request, change).await?;
+            if outdates_cache && !matches!(outcome, Outcome::Refused(_)) {
+                self.expire_cached_settings().await;
+            }
+            match (outcome, owner) {
                 (Outcome::Refused(refusal @ Refusal::QuotaExceeded), Some(owner)) => {
                     Err(self.full_owners.note_refusal(UserId(owner.user_number()), refusal))
                 }

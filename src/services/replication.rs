@@ -114,7 +114,7 @@ impl ReplicationService {
             .read_bucket(principal, name, |view, owner, bucket| replication::query::replication(view, owner, bucket.id))
             .await?;
         if in_bucket.found.is_none() {
-            return Ok(());
+            return self.metadata.share_settings(in_bucket.space()).await;
         }
         let set = SetReplication { bucket: in_bucket.bucket.id, role: String::new(), rules: Vec::new() };
         self.metadata

@@ -8,20 +8,23 @@ use std::borrow::Borrow;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 
-const AGE_MAX: Duration = Duration::from_millis(500);
+pub(super) const AGE_MAX: Duration = Duration::from_millis(500);
 /// The most entries, which have about 300 bytes each.
 const ENTRIES_MAX: usize = 4096;
 
 pub(super) struct ShortCache<K, V> {
     /// Each entry stores the time at which it was read, because the cache crate has no expiry.
     entries: Cache<K, (Instant, V)>,
+    /// The time of the last `clear`. The lock is held while `entries` is changed.
+    cleared_at: Mutex<Option<Instant>>,
 }
 
 impl<K: Hash + Eq, V: Clone> Default for ShortCache<K, V> {
     fn default() -> Self {
-        Self { entries: Cache::new(ENTRIES_MAX) }
+        Self { entries: Cache::new(ENTRIES_MAX), cleared_at: Mutex::new(None) }
     }
 }
 
@@ -37,10 +40,16 @@ impl<K: Hash + Eq, V: Clone> ShortCache<K, V> {
     /// Caches a value. `read_at` must be a time before the read began, or `Lookup::read_at`, so that the entry is not
     /// considered newer than its data.
     pub fn put(&self, read_at: Instant, key: K, value: V) {
-        self.entries.insert(key, (read_at, value));
+        let cleared_at = self.cleared_at.lock();
+        if cleared_at.is_none_or(|cleared_at| read_at > cleared_at) {
+            self.entries.insert(key, (read_at, value));
+        }
     }
 
+    /// Call this after a change. It also keeps out the values of reads in progress, which may have missed the change.
     pub fn clear(&self) {
+        let mut cleared_at = self.cleared_at.lock();
+        *cleared_at = Some(Instant::now());
         self.entries.clear();
     }
 }
@@ -59,6 +68,18 @@ mod tests {
         assert_eq!(cache.get("b", start), None);
         cache.clear();
         assert_eq!(cache.get("a", start), None);
+    }
+
+    #[test]
+    fn a_read_that_began_before_a_change_is_not_cached_after_it() {
+        let cache = ShortCache::<String, u32>::default();
+        let before = Instant::now();
+        cache.clear();
+        cache.put(before, "a".to_owned(), 1);
+        assert_eq!(cache.get("a", before), None);
+        let after = Instant::now() + Duration::from_millis(1);
+        cache.put(after, "a".to_owned(), 2);
+        assert_eq!(cache.get("a", after), Some(2));
     }
 
     #[test]

@@ -295,6 +295,31 @@ def test_settings_hold_in_every_range_right_after_their_reply(cluster, clients, 
         assert code_of(other.delete_object, Bucket=divided, Key=name, VersionId=version) == "AccessDenied"
 
 
+def test_a_policy_holds_for_the_owner_on_every_machine_right_after_its_reply(clients, divided):
+    s3, other, _ = clients
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{divided}/*"}
+    for name in NAMES:
+        s3.put_object(Bucket=divided, Key=name, Body=b"1")
+        # Each read leaves the present policy in the cache of the other machine.
+        assert read(other, divided, name) == b"1"
+        s3.put_bucket_policy(Bucket=divided, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+        assert code_of(other.get_object, Bucket=divided, Key=name) == "AccessDenied"
+        s3.delete_bucket_policy(Bucket=divided)
+        assert read(other, divided, name) == b"1"
+
+
+def test_a_new_bucket_does_not_get_the_cached_policy_of_its_name(clients):
+    s3, other, _ = clients
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::again/*"}
+    s3.create_bucket(Bucket="again")
+    s3.put_bucket_policy(Bucket="again", Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    assert code_of(other.put_object, Bucket="again", Key="a") == "AccessDenied"
+    s3.delete_bucket(Bucket="again")
+    s3.create_bucket(Bucket="again")
+    for each in (s3, other):
+        each.put_object(Bucket="again", Key="a")
+
+
 def test_a_bucket_is_deleted_only_if_every_range_allows_it(clients, admin, divided):
     s3, other, _ = clients
     enable_versioning(s3, divided)

@@ -1,4 +1,4 @@
-//! Messages that machines exchange with each other, so that one machine can answer an admin for all of them.
+//! Messages that machines exchange with each other, so that one machine can answer or act for all of them.
 
 use onggi_observability::recent::{Finished, LivePage};
 use onggi_observability::traffic::LastDay;
@@ -16,6 +16,8 @@ pub enum HostQuestion {
     /// Asks for live requests. The list has each host with the `next` of its previous answer.
     Live(Vec<(u64, u64)>),
     Traffic,
+    /// Asks the machine to forget the bucket settings that it has cached.
+    ClearSettingsCache,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +27,7 @@ pub enum HostAnswer {
     Notable(Vec<Finished>),
     Live(LivePage),
     Traffic(LastDay),
+    SettingsCacheCleared,
 }
 
 pub struct HostReport {

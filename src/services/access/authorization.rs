@@ -45,9 +45,6 @@ pub struct PolicyService {
     /// A cache of bucket owners by bucket name. A stale entry admits nobody, because the old owner no longer has the
     /// bucket. `admit` then looks the owner up again.
     bucket_owners: Arc<ShortCache<String, Arc<Principal>>>,
-    /// A cache of bucket settings, used for requests by the bucket's owner. Adding or removing a Deny for the owner
-    /// takes effect on other nodes when their entry expires.
-    owner_access_cache: Arc<ShortCache<String, Arc<BucketAccess>>>,
 }
 
 /// The sender of a request.
@@ -73,7 +70,7 @@ pub struct Admission {
 
 impl PolicyService {
     pub(crate) fn new(metadata: MetadataAccess) -> Self {
-        Self { metadata, bucket_owners: Arc::default(), owner_access_cache: Arc::default() }
+        Self { metadata, bucket_owners: Arc::default() }
     }
 
     /// Returns the policy document and the other access settings of the bucket.
@@ -290,20 +287,16 @@ impl PolicyService {
         key: Option<&str>,
     ) -> Result<Arc<BucketAccess>> {
         let now = Instant::now();
+        let cache = &self.metadata.settings_cache.owner_access;
         // The entry may be that of an earlier bucket of this name.
-        if let Some(cached) = self.owner_access_cache.get(bucket.as_str(), now)
+        if let Some(cached) = cache.get(bucket.as_str(), now)
             && cached.owner() == owner.user
         {
             return Ok(cached);
         }
         let access = Arc::new(Box::pin(self.bucket_access(owner, bucket, key)).await?);
-        self.owner_access_cache.put(now, bucket.as_str().to_owned(), access.clone());
+        cache.put(now, bucket.as_str().to_owned(), access.clone());
         Ok(access)
-    }
-
-    /// Clears the cached bucket settings, so that the next requests by owners see new settings.
-    pub(crate) fn clear_owner_cache(&self) {
-        self.owner_access_cache.clear();
     }
 
     async fn bucket_name_exists(&self, bucket: &BucketName) -> Result<bool> {

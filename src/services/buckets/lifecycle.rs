@@ -86,7 +86,7 @@ impl LifecycleService {
             .read_bucket(principal, name, |view, owner, bucket| lifecycle::query::lifecycle(view, owner, bucket.id))
             .await?;
         if in_bucket.found.is_none() {
-            return Ok(());
+            return self.metadata.share_settings(in_bucket.space()).await;
         }
         let set = SetLifecycle { bucket: in_bucket.bucket.id, lifecycle: LifecycleRecord::default() };
         self.metadata
@@ -124,5 +124,53 @@ pub(crate) fn expiry_after_write(
 impl From<lifecycle::Expiry<'_>> for Expiry {
     fn from(expiry: lifecycle::Expiry<'_>) -> Self {
         Self { at_ms: expiry.at_ms, rule: expiry.rule.to_owned() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use onggi_cluster::client::bucket_steps::NewBucket;
+    use onggi_cluster::id::UserId;
+    use onggi_cluster::metadata::command::Change;
+    use onggi_cluster::metadata::lifecycle::LifecycleFilter;
+    use onggi_cluster::testing::until;
+
+    use super::*;
+    use crate::{CredentialCheck, ObjectKey, testing};
+
+    #[tokio::test]
+    async fn a_repeated_removal_of_the_rules_reaches_every_key_range() {
+        let (cluster, services) = testing::start().await;
+        let root = services.accounts.principal(UserId::ROOT, CredentialCheck::none()).await.unwrap().unwrap();
+        let name = BucketName::parse("logs").unwrap();
+        services.buckets.create(&root, &name, NewBucket::default()).await.unwrap();
+        let rule = LifecycleRule {
+            id: "uploads".to_owned(),
+            enabled: true,
+            filter: LifecycleFilter::default(),
+            expiration: None,
+            noncurrent: None,
+            upload_days: Some(1),
+            transitions: Vec::new(),
+        };
+        services.lifecycle.set_rules(&root, &name, vec![rule], SmallObjects::default()).await.unwrap();
+        let boundary = ObjectKey::parse("m").unwrap();
+        services.key_ranges.split(&root.credential_check, &name, Some(&boundary)).await.unwrap();
+        let layout = async || services.key_ranges.layout(&name).await.unwrap();
+        until("the split is finished", async || layout().await.moves.is_empty()).await;
+        let home = layout().await.home;
+        let client = cluster.metadata();
+
+        // The first request is cancelled once it has proposed its change to the home.
+        let set = SetLifecycle { bucket: home.bucket, lifecycle: LifecycleRecord::default() };
+        let first = client.commit(Change::Owner { owner: home.owner, change: OwnerChange::SetLifecycle(set) });
+        assert!(first.now_or_never().is_none());
+        until("the home has no rules", async || services.lifecycle.rules(&root, &name).await.unwrap().is_none()).await;
+
+        services.lifecycle.remove_rules(&root, &name).await.unwrap();
+        let read = client.read_ranges(home, |view, owner, range| lifecycle::query::lifecycle(view, owner, range.id));
+        let rules: Vec<_> = read.await.unwrap().unwrap().ranges.into_iter().map(|range| range.found).collect();
+        assert_eq!(rules, [None, None]);
     }
 }

@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 
 use crate::access::principal::Principal;
 use crate::access::principal::Secret;
-use crate::buckets::read_events::ReadEventService;
 use crate::error::{BoxError, Error, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
@@ -39,7 +38,6 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct NotificationService {
     metadata: MetadataAccess,
     secret_box: Arc<SecretBox>,
-    reads: ReadEventService,
     backlog: Arc<Mutex<KnownBacklog>>,
 }
 
@@ -50,8 +48,8 @@ struct KnownBacklog {
 }
 
 impl NotificationService {
-    pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys, reads: ReadEventService) -> Self {
-        Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), reads, backlog: Arc::default() }
+    pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys) -> Self {
+        Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), backlog: Arc::default() }
     }
 
     /// Returns whether events have MinIO's form.
@@ -129,9 +127,7 @@ impl NotificationService {
         } else {
             OwnerChange::SetNotifications(SetNotifications { bucket, notifications })
         };
-        self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await?;
-        self.reads.clear_rule_cache();
-        Ok(())
+        self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await.map(drop)
     }
 
     /// Returns the targets by name, each with its counts of events in the buckets of all users.

@@ -13,8 +13,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use onggi_cluster::id::{BucketId, UserId};
-use onggi_cluster::metadata::notification::{self, NotificationRecord, NotificationTargetRecord, QueueEvent};
+use onggi_cluster::metadata::notification::{self, NotificationTargetRecord, QueueEvent};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::notification::DeliveryError;
 use parking_lot::Mutex;
@@ -29,7 +28,6 @@ use crate::error::Result;
 use crate::fresh;
 use crate::metadata_access::MetadataAccess;
 use crate::objects::found::FoundObject;
-use crate::short_cache::ShortCache;
 
 /// The most events in the queue of one target.
 const QUEUE_LENGTH_MAX: usize = 10_000;
@@ -59,7 +57,6 @@ pub struct ReadEvent {
 pub struct ReadEventService {
     metadata: MetadataAccess,
     live: Arc<LiveEvents>,
-    rules: Arc<ShortCache<(UserId, BucketId), Arc<NotificationRecord>>>,
     queues: Arc<Queues>,
 }
 
@@ -80,7 +77,7 @@ struct Queue {
 
 impl ReadEventService {
     pub(crate) fn new(metadata: MetadataAccess, live: Arc<LiveEvents>) -> Self {
-        Self { metadata, live, rules: Arc::default(), queues: Arc::default() }
+        Self { metadata, live, queues: Arc::default() }
     }
 
     /// Reports a read to watchers and targets. `name` is the name of the event.
@@ -96,21 +93,17 @@ impl ReadEventService {
         self.queues.dropped.load(Ordering::Relaxed)
     }
 
-    /// Clears the cached rules, so that the next reads on this node see new rules.
-    pub(crate) fn clear_rule_cache(&self) {
-        self.rules.clear();
-    }
-
     async fn enqueue(&self, name: &'static str, principal: &Principal, found: &FoundObject) -> Result<()> {
         let user = principal.user;
         let bucket = found.bucket.home_id();
         let now = Instant::now();
-        let record = match self.rules.get(&(user, bucket), now) {
+        let cache = &self.metadata.settings_cache.notification_rules;
+        let record = match cache.get(&(user, bucket), now) {
             Some(cached) => cached,
             None => {
                 let read = self.metadata.read_setting(found.owner, &found.bucket, notification::query::notifications);
                 let record = Arc::new(read.await?);
-                self.rules.put(now, (user, bucket), record.clone());
+                cache.put(now, (user, bucket), record.clone());
                 record
             }
         };

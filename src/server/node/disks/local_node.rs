@@ -217,6 +217,8 @@ impl LocalNode {
         let mut service_options = options::services(&parts.config, parts.system.live_events())?;
         service_options.dialect = parts.system.dialect();
         service_options.source_calls = parts.system.source_calls();
+        service_options.settings_cache = parts.system.settings_cache();
+        service_options.machines = Some(Arc::downgrade(&parts.system) as _);
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();

@@ -174,6 +174,8 @@ pub fn services(config: &Config, live_events: Arc<LiveEvents>) -> anyhow::Result
         live_events,
         dialect: Arc::default(),
         source_calls: Arc::default(),
+        settings_cache: Arc::default(),
+        machines: None,
         lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),
         ignores_public_acls: !config.s3.public_acls,
         etag_mode: config.s3.etag,

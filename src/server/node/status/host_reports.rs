@@ -1,6 +1,6 @@
-//! Asks all machines for their status or their recent requests (`HOST_REPORT`), and answers for this machine. Questions
-//! and answers use the JSON of the admin API, so different releases are as compatible with each other as they are with
-//! its clients.
+//! Asks all machines for their status or their recent requests, or to clear a cache (`HOST_REPORT`), and answers for this
+//! machine. Questions and answers use the JSON of the admin API, so different releases are as compatible with each other
+//! as they are with its clients.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,6 +14,7 @@ use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
 use onggi_cluster::peer::{Caller, Handler, Method, Payload};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_observability::recent::unix_ms;
+use onggi_services::settings_cache::Machines;
 
 use crate::disks::local_node::LocalNode;
 use crate::status::system::HostSystem;
@@ -66,6 +67,20 @@ fn answer(system: &HostSystem, host: u64, question: &HostQuestion) -> HostAnswer
             let after = after.iter().find(|(cursor_host, _)| *cursor_host == host).map(|(_, after)| *after);
             HostAnswer::Live(system.recent().live(after))
         }
+        HostQuestion::ClearSettingsCache => {
+            system.settings_cache().clear();
+            HostAnswer::SettingsCacheCleared
+        }
+    }
+}
+
+impl Machines for HostSystem {
+    fn clear_settings_caches(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async {
+            let reports = self.ask_hosts(HostQuestion::ClearSettingsCache).await;
+            let has_confirmed = |report: &HostReport| matches!(report.answer, Some(HostAnswer::SettingsCacheCleared));
+            !reports.is_empty() && reports.iter().all(has_confirmed)
+        })
     }
 }
 

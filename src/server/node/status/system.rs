@@ -20,6 +20,7 @@ use onggi_gateway::tls::Certificates;
 use onggi_observability::recent::Recent;
 use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::dialect::DialectState;
+use onggi_services::settings_cache::SettingsCache;
 use onggi_services::sources::SourceCalls;
 use onggi_types::error::DiskFault;
 use parking_lot::Mutex;
@@ -66,6 +67,7 @@ pub struct HostSystem {
     live_events: Arc<LiveEvents>,
     dialect: Arc<DialectState>,
     source_calls: Arc<SourceCalls>,
+    settings_cache: Arc<SettingsCache>,
     damage: Arc<DamageLog>,
     extension: Option<Arc<dyn Extension>>,
 }
@@ -98,6 +100,7 @@ impl HostSystem {
             live_events: Arc::default(),
             dialect: Arc::default(),
             source_calls: Arc::default(),
+            settings_cache: Arc::default(),
             damage,
             extension,
         }
@@ -113,6 +116,10 @@ impl HostSystem {
 
     pub fn source_calls(&self) -> Arc<SourceCalls> {
         self.source_calls.clone()
+    }
+
+    pub fn settings_cache(&self) -> Arc<SettingsCache> {
+        self.settings_cache.clone()
     }
 
     pub fn dialect(&self) -> Arc<DialectState> {

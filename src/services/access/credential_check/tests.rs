@@ -3,17 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use onggi_cluster::client::bucket_steps::NewBucket;
-use onggi_cluster::membership::Membership;
-use onggi_cluster::metadata::secret_box::MasterKey;
-use onggi_cluster::{Cluster, ClusterOptions};
-use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
-use onggi_storage_engine::env::{Environment, SystemClock, SystemRandom};
-use onggi_storage_engine::rocks::MemoryDatabase;
-use onggi_storage_engine::{EngineOptions, StorageEngine};
 
 use super::*;
 use crate::accounts::identity::NewUser;
-use crate::{BucketName, Error, KeyPair, Services};
+use crate::testing::start;
+use crate::{BucketName, Error};
 
 fn long_ago() -> Instant {
     Instant::now().checked_sub(FRESH_FOR).unwrap()
@@ -52,18 +46,6 @@ async fn a_failed_check_fails_again_and_does_not_reach_earlier_clones() {
         assert!(matches!(check.repeat_if_stale().await, Err(Error::AccessDenied)));
     }
     earlier.repeat_if_stale().await.unwrap();
-}
-
-async fn start() -> (Cluster, Services) {
-    let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
-    let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
-    let options = EngineOptions::new("/recheck".into());
-    let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await.unwrap();
-    let cluster = Cluster::start(ClusterOptions { groups: 1, ..ClusterOptions::default() }, engine).await.unwrap();
-    let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);
-    let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
-    services.identity.initialize("test", &KeyPair::generate()).await.unwrap();
-    (cluster, services)
 }
 
 #[tokio::test]

@@ -2,14 +2,8 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 
 use futures::{StreamExt, stream};
-use onggi_cluster::membership::Membership;
-use onggi_cluster::metadata::secret_box::MasterKey;
+use onggi_cluster::Cluster;
 use onggi_cluster::metadata::tree::command::{At, WriteMode};
-use onggi_cluster::{Cluster, ClusterOptions};
-use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
-use onggi_storage_engine::env::{Environment, SystemClock, SystemRandom};
-use onggi_storage_engine::rocks::MemoryDatabase;
-use onggi_storage_engine::{EngineOptions, StorageEngine};
 
 use super::*;
 use crate::accounts::identity::NewUser;
@@ -18,7 +12,7 @@ use crate::drive::name;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::slots::Slots;
 use crate::drive::thumbnails::{ThumbnailRequest, Thumbnails};
-use crate::{CredentialCheck, KeyPair, Services};
+use crate::{CredentialCheck, testing};
 
 const PICTURE: Bytes = Bytes::from_static(b"a picture that no disk may show");
 
@@ -34,14 +28,7 @@ fn listed(on_disk: &ThumbnailDiskCache) -> Vec<String> {
 }
 
 async fn drive_of_ana() -> (Cluster, DriveService, Actor) {
-    let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
-    let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
-    let options = EngineOptions::new("/drive".into());
-    let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await.unwrap();
-    let cluster = Cluster::start(ClusterOptions { groups: 1, ..ClusterOptions::default() }, engine).await.unwrap();
-    let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);
-    let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
-    services.identity.initialize("test", &KeyPair::generate()).await.unwrap();
+    let (cluster, services) = testing::start().await;
     let ana = services.identity.create_user(NewUser { name: "ana".into(), admin: false, quota_bytes: None }).await;
     let ana = services.accounts.principal(ana.unwrap(), CredentialCheck::none()).await.unwrap().unwrap();
     (cluster, services.drive, Actor::new(ana, String::new()))

@@ -1,16 +1,8 @@
 //! Tests transfers that stall between two steps while their drives change.
 
-use std::sync::Arc;
-
-use onggi_cluster::membership::Membership;
-use onggi_cluster::metadata::secret_box::MasterKey;
+use onggi_cluster::Cluster;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
-use onggi_cluster::{Cluster, ClusterOptions};
-use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
-use onggi_storage_engine::env::{Environment, SystemClock, SystemRandom};
-use onggi_storage_engine::rocks::MemoryDatabase;
-use onggi_storage_engine::{EngineOptions, StorageEngine};
 
 use super::*;
 use crate::accounts::identity::NewUser;
@@ -18,7 +10,7 @@ use crate::drive::actor::Actor;
 use crate::drive::bucket_names;
 use crate::drive::name::tree_path;
 use crate::drive::transfer::actor_of;
-use crate::{BucketName, CredentialCheck, KeyPair, Services};
+use crate::{BucketName, CredentialCheck, Services, testing};
 
 const DONE: TransferState = TransferState::Ended(TransferEnd::Done);
 const GONE: TransferState = TransferState::Ended(TransferEnd::Gone);
@@ -37,15 +29,7 @@ fn box_folder() -> At {
 
 impl Office {
     async fn start() -> Self {
-        let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
-        let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
-        let options = EngineOptions::new("/drive".into());
-        let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await;
-        let options = ClusterOptions { groups: 1, ..ClusterOptions::default() };
-        let cluster = Cluster::start(options, engine.unwrap()).await.unwrap();
-        let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);
-        let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
-        services.identity.initialize("test", &KeyPair::generate()).await.unwrap();
+        let (cluster, services) = testing::start().await;
         let mut people = Vec::new();
         for name in ["ana", "ben", "cem"] {
             let user =
