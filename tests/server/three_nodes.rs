@@ -137,23 +137,27 @@ async fn write(clients: Arc<[Client; 3]>, writer: usize, progress: Arc<Progress>
         if progress.stop.load(Ordering::Relaxed) {
             break;
         }
-        let key = format!("writer-{writer}/{number}");
         let body = pattern(SIZES[number % SIZES.len()] / 2, (writer * 1000 + number) as u64);
         let order: Vec<_> = (0..3).map(|step| clients[(writer + number + step) % 3].clone()).collect();
-        put_somewhere(&order, &key, &body).await;
+        let key = put_somewhere(&order, &format!("writer-{writer}/{number}"), &body).await;
         progress.acknowledged.fetch_add(1, Ordering::Relaxed);
         stored.insert(key, body);
     }
     stored
 }
 
-/// Tries one node after the other until one acknowledges, like a client behind a load balancer.
-async fn put_somewhere(clients: &[Client], key: &str, body: &[u8]) {
+/// Tries one node after the other until one acknowledges, like a client behind a load balancer, and returns the key.
+/// Each attempt has its own key. If it replaced the object of an attempt whose reply was lost, the killed node would keep
+/// that object's blob in its repair queue for seven minutes.
+async fn put_somewhere(clients: &[Client], prefix: &str, body: &[u8]) -> String {
     let begun = Instant::now();
-    for client in clients.iter().cycle() {
-        if put(client, key, body).await.is_ok() {
-            return;
+    let mut attempt = 0;
+    loop {
+        let key = format!("{prefix}-{attempt}");
+        if put(&clients[attempt % clients.len()], &key, body).await.is_ok() {
+            return key;
         }
+        attempt += 1;
         assert!(begun.elapsed() < WRITE_MAX, "no node accepted {key} within {WRITE_MAX:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
