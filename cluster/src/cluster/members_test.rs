@@ -34,6 +34,7 @@ use crate::metadata::view::MetadataView;
 use crate::peer::authority::Authority;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::peer::{AddressBook, Method};
+use crate::placement::planner;
 use crate::raft::RaftOptions;
 use crate::testing::{TestEngine, initialize, new_node, put_object};
 
@@ -154,6 +155,13 @@ impl Nodes {
         self.on(node).engine().disk().health().refresh().unwrap();
     }
 
+    /// Waits until every running node knows whether this disk is full. They learn that only every second.
+    async fn wait_until_known_as_full(&self, node: NodeId, full: bool) {
+        let knows =
+            |cluster: &Cluster| cluster.inner.data.spaces().get(node).is_some_and(|space| space.takes_objects != full);
+        self.wait("every node knows the free space", || self.running.values().all(knows)).await;
+    }
+
     async fn stop(&mut self, node: NodeId) {
         self.network.stop(node);
         self.running.remove(&node).unwrap().stop().await;
@@ -218,6 +226,16 @@ impl Nodes {
                 return leader;
             }
         }
+    }
+
+    /// Waits until no leadership is due to be transferred in the background.
+    async fn wait_for_planned_leaders(&self) {
+        let is_as_planned = |cluster: &Cluster| {
+            let placement = cluster.placement();
+            let planned = planner::planned_leaders(&placement);
+            !placement.has_moves() && planned.into_iter().all(|(group, node)| self.leader_of(group) == Some(node))
+        };
+        self.wait("every group has its planned leader", || self.running.values().all(is_as_planned)).await;
     }
 
     fn status(&self) -> Vec<super::ClusterStatus> {
@@ -472,7 +490,10 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
             outcomes.push(put(nodes.on(node), bucket, "refused", &small).await);
         }
         let led_throughout = term.is_some() && term_led_by(leader) == term;
+        // Without the first wait, the second could end before the news of the full disk arrives.
+        nodes.wait_until_known_as_full(leader, true).await;
         nodes.set_full(leader, false);
+        nodes.wait_until_known_as_full(leader, false).await;
         if led_throughout {
             let kinds: Vec<_> = outcomes.iter().map(|outcome| outcome.as_ref().unwrap_err().kind()).collect();
             assert_eq!(kinds, [ErrorKind::Full; 3], "{outcomes:?}");
@@ -480,6 +501,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
         }
     }
 
+    nodes.wait_for_planned_leaders().await;
     let follower = all.into_iter().find(|node| !replica(*node).is_leader()).unwrap();
     nodes.set_full(follower, true);
     for node in all {

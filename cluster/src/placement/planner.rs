@@ -191,6 +191,13 @@ pub fn leaders_in(placement: &Placement, nodes: &[NodeView]) -> BTreeMap<GroupId
     classes(placement, groups).iter().flat_map(|class| leaders(&nodes, class)).collect()
 }
 
+/// Returns the node that should lead each group. All nodes count as up, because nodes may disagree about that.
+pub(crate) fn planned_leaders(placement: &Placement) -> BTreeMap<GroupId, NodeId> {
+    let nodes: Vec<NodeView> =
+        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
+    leaders_in(placement, &nodes)
+}
+
 /// Divides groups into sets that are balanced separately. Plans balance the numbers of groups, so otherwise idle groups
 /// would offset those that one heavy user was split into. It also marks the new groups among those.
 pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupView>> {

@@ -27,6 +27,7 @@ async fn with_object(level: Level) -> (Nodes, BucketId, GroupId) {
     for node in ALL {
         get(nodes.on(node), bucket, "kept").await.unwrap();
     }
+    nodes.wait_for_planned_leaders().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     (nodes, bucket, group)
 }

@@ -370,6 +370,7 @@ async fn a_request_that_straddles_the_split_is_applied_once() {
         }
     }
     // The parent refuses a proposal for an owner that it has lost, and nothing changes.
+    nodes.wait_for_planned_leaders().await;
     let leader = nodes.wait_for_leader(PARENT).await;
     let change = put_change(owner(OWNERS - 1), buckets[OWNERS as usize - 1], "never");
     let command = Command::new(RequestId(rand::random()), metadata.now_ms(), change);
@@ -386,12 +387,10 @@ async fn a_follower_is_cut_off(purge: bool) {
     let away = ALL.into_iter().rev().find(|node| *node != leader).unwrap();
     let others = others(away);
     nodes.network.isolate(away, others);
-    nodes
-        .wait("the others have leaders", || {
-            let groups = [GroupId::SYSTEM, PARENT];
-            groups.iter().all(|group| nodes.leader_of(*group).is_some_and(|leader| leader != away))
-        })
-        .await;
+    // The node that is cut off may still believe that it leads.
+    let leads = |node: NodeId, group| nodes.on(node).groups().find(group).is_some_and(|group| group.is_leader());
+    let has_leader = |group| others.iter().any(|node| leads(*node, group));
+    nodes.wait("the others have leaders", || has_leader(GroupId::SYSTEM) && has_leader(PARENT)).await;
     let child = begin_split(nodes.on(others[0]), boundary()).await;
     let deadline = Instant::now() + LIMIT;
     while nodes.on(others[0]).placement().is_splitting() || nodes.on(others[0]).placement().splits.is_empty() {

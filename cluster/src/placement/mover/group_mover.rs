@@ -20,7 +20,7 @@ use crate::metadata::membership::{GroupRecord, NodeState};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::placement::NodeComponents;
-use crate::placement::planner::{self, NodeView};
+use crate::placement::planner;
 use crate::raft::Group;
 use crate::shared::SharedMap;
 
@@ -305,13 +305,7 @@ impl GroupMover {
 }
 
 async fn plan_leaders(placement: Arc<Placement>) -> Result<Leaders> {
-    let plan = move || {
-        // All nodes count as up, because nodes may disagree about that.
-        let nodes: Vec<NodeView> =
-            placement.nodes.values().map(|record| NodeView::in_placement(&placement, record, true)).collect();
-        Ok(Arc::new(planner::leaders_in(&placement, &nodes)))
-    };
-    blocking::run("plan the leaders", plan).await
+    blocking::run("plan the leaders", move || Ok(Arc::new(planner::planned_leaders(&placement)))).await
 }
 
 fn host_of(node: NodeId, placement: &Placement) -> Option<HostId> {

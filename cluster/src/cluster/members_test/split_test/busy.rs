@@ -44,6 +44,8 @@ async fn a_busy_group_is_split_in_the_middle_of_its_work() {
         let put = put_change(owner(number % 2), buckets[number as usize % 2], &format!("{number}"));
         nodes.on(FIRST).metadata().commit(put).await.unwrap();
     }
+    // A new leader would not know the work that was done before.
+    nodes.wait_for_planned_leaders().await;
     // This node is not the leader, so it has to ask the leader.
     let follower = others(nodes.wait_for_leader(PARENT).await)[0];
     let load_reporter = nodes.on(follower).load_reporter();
