@@ -125,9 +125,16 @@ async fn a_user_in_two_groups_lists_copies_keeps_the_quota_is_restored_and_delet
     assert_eq!(put(&ann, "ccc", "rest", 220 * KIB).await, "ok");
     assert_eq!(put(&ann, "ddd", "small", 5 * KIB).await, "QuotaExceeded");
     ann.delete_object().bucket("aaa").key("large").send().await.unwrap();
+    // The space that the other group has freed counts at once, both for a small body and for one that is checked early.
+    assert_eq!(put(&ann, "ddd", "small", 5 * KIB).await, "ok");
+    assert_eq!(put(&ann, "aaa", "filler", 390 * KIB).await, "ok");
+    assert_eq!(put(&ann, "ddd", "large", 400 * KIB).await, "QuotaExceeded");
+    ann.delete_object().bucket("aaa").key("filler").send().await.unwrap();
+    assert_eq!(put(&ann, "ddd", "large", 390 * KIB).await, "ok");
+    ann.delete_object().bucket("ddd").key("large").send().await.unwrap();
     assert!(has(&ann, "ccc", "copy", 400 * KIB).await);
     let events = notify(&node, &ann).await;
-    until("the other group's free space counts", async || put(&ann, "ddd", "small", 5 * KIB).await == "ok").await;
+    assert_eq!(put(&ann, "ddd", "small", 5 * KIB).await, "ok");
     until("the event has arrived", async || events.borrow().contains(&json!("ddd/small"))).await;
 
     replicate(&ann).await;

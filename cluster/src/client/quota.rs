@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -17,6 +18,7 @@ use crate::client::{MetadataClient, Route};
 use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::metadata::bucket::{self, quota};
+use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
@@ -34,6 +36,8 @@ pub(super) struct UsageCache(Mutex<BTreeMap<OwnerKey, Arc<UsageReading>>>);
 
 struct UsageReading {
     started_at: Instant,
+    /// Whether the reading was expired before its time.
+    is_expired: AtomicBool,
     /// The usage from earlier readings, which is the fallback for a group that does not answer.
     previous: UsageByGroup,
     /// The current usage. The first write that needs it reads it, while the others wait.
@@ -47,6 +51,7 @@ impl UsageCache {
         // Groups never merge, so the same number of parts means the same parts.
         if let Some(last) = &last
             && last.started_at.elapsed() < AGE_MAX
+            && !last.is_expired.load(Ordering::Relaxed)
             && last.previous.len() == parts.len()
         {
             return last.clone();
@@ -54,13 +59,33 @@ impl UsageCache {
         let before = last.as_ref().map(|last| last.current.get().unwrap_or(&last.previous));
         let previous = |part: RangeRecord| before?.iter().find(|(keys, _)| *keys == part)?.1;
         let previous = parts.iter().map(|part| (*part, previous(*part))).collect();
-        let reading = Arc::new(UsageReading { started_at: Instant::now(), previous, current: OnceCell::new() });
+        let is_expired = AtomicBool::new(false);
+        let reading =
+            Arc::new(UsageReading { started_at: Instant::now(), is_expired, previous, current: OnceCell::new() });
         readings.insert(user_key, reading.clone());
         reading
+    }
+
+    fn expire(&self, user_key: OwnerKey) {
+        if let Some(reading) = self.0.lock().get(&user_key) {
+            reading.is_expired.store(true, Ordering::Relaxed);
+        }
     }
 }
 
 impl MetadataClient {
+    /// Makes the next check of the user's quota, and of the quota of the bucket with this range, read the usage again.
+    pub fn expire_quota_readings(&self, user_key: OwnerKey, range: Option<BucketSpace>) {
+        self.inner.usage_cache.expire(user_key);
+        if let Some(range) = range {
+            self.inner.quota_readings.expire(range);
+        }
+    }
+
+    pub(super) fn has_several_groups(&self, user_key: OwnerKey) -> bool {
+        self.parts(spread::window(user_key)).len() > 1
+    }
+
     /// Returns the bytes that a user has under other keys than `owner`.
     pub async fn bytes_under_other_keys(&self, user_key: OwnerKey, owner: OwnerKey, quota_bytes: u64) -> Result<u64> {
         let window = spread::window(user_key);

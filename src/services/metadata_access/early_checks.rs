@@ -89,18 +89,26 @@ impl MetadataAccess {
     /// Refuses a body if other owner keys have more bytes than the quotas leave for them. A read that fails is ignored,
     /// because the early check only saves work.
     pub async fn check_headroom(&self, principal: &Principal, headroom: Headroom) -> Result<()> {
-        if let Some((owner, bytes_max)) = headroom.other_keys
-            && self.bytes_under_other_keys(principal, owner).await.is_ok_and(|bytes| bytes > bytes_max)
-        {
-            return Err(Error::Refused(Refusal::QuotaExceeded));
+        if !self.is_headroom_exceeded(principal, headroom).await {
+            return Ok(());
         }
-        if let Some((range, bytes_max)) = headroom.other_ranges
-            && let Ok(Some(bytes)) = self.client.other_ranges_bytes(range, Some(headroom.added_bytes)).await
-            && bytes > bytes_max
-        {
+        // A cached reading may count bytes that were deleted or moved since, so only a new one can refuse the body.
+        self.client.expire_quota_readings(principal.user.owner_key(), headroom.other_ranges.map(|(range, _)| range));
+        if self.is_headroom_exceeded(principal, headroom).await {
             return Err(Error::Refused(Refusal::QuotaExceeded));
         }
         Ok(())
+    }
+
+    async fn is_headroom_exceeded(&self, principal: &Principal, headroom: Headroom) -> bool {
+        if let Some((owner, bytes_max)) = headroom.other_keys
+            && self.bytes_under_other_keys(principal, owner).await.is_ok_and(|bytes| bytes > bytes_max)
+        {
+            return true;
+        }
+        let Some((range, bytes_max)) = headroom.other_ranges else { return false };
+        let bytes = self.client.other_ranges_bytes(range, Some(headroom.added_bytes)).await;
+        bytes.is_ok_and(|bytes| bytes.is_some_and(|bytes| bytes > bytes_max))
     }
 }
 

@@ -38,9 +38,34 @@ impl<'a> Envelope<'a> {
 }
 
 impl MetadataClient {
+    /// If a quota refuses the change on the strength of a cached reading, the change is sent once more with a new one. The
+    /// reading may count bytes that were deleted since, or that have moved to the group that decides, and so count twice.
     pub(in crate::client) async fn commit_routed(&self, mut command: Box<Command>) -> Result<Outcome> {
-        let mut addressed = None;
         let shared_start = has_new_blob(&mut command.change).then(Instant::now);
+        let mut repetition = self.bucket_with_shared_quota(&mut command.change).map(|space| (space, command.clone()));
+        loop {
+            match (self.commit_addressed(command, shared_start).await?, repetition.take()) {
+                (Outcome::Refused(Refusal::QuotaExceeded), Some((space, copy))) => {
+                    self.expire_quota_readings(space.bucket.user_key(space.owner), Some(space));
+                    command = copy;
+                }
+                (outcome, _) => return Ok(outcome),
+            }
+        }
+    }
+
+    /// Returns the bucket of a change if one of its quotas also counts bytes in other groups or ranges.
+    fn bucket_with_shared_quota(&self, change: &mut Change) -> Option<BucketSpace> {
+        let Change::Owner { owner, change } = change else { return None };
+        let in_groups = change.quota_mut().map(|(bucket, _)| BucketSpace::new(*owner, bucket));
+        let in_ranges = change.scope().bucket().map(|bucket| BucketSpace::new(*owner, bucket));
+        in_groups
+            .filter(|space| self.has_several_groups(space.bucket.user_key(space.owner)))
+            .or_else(|| in_ranges.filter(|space| self.inner.quota_readings.has_quota(*space)))
+    }
+
+    async fn commit_addressed(&self, mut command: Box<Command>, shared_start: Option<Instant>) -> Result<Outcome> {
+        let mut addressed = None;
         if let Change::Owner { owner, change } = &mut command.change
             && let Some(bucket) = change.scope().bucket()
         {
@@ -81,11 +106,6 @@ impl MetadataClient {
                 None => self.commit_in_divided(envelope, space, change).await,
                 Some(Outcome::Refused(Refusal::OtherRange { home })) => {
                     self.commit_in_divided(envelope, space.sibling(home), change).await
-                }
-                // The quota has refused, and its reading may count a parcel that has arrived here since.
-                Some(Outcome::Refused(_)) => {
-                    self.inner.quota_readings.forget(space);
-                    self.commit_in_divided(envelope, space, change).await
                 }
                 Some(outcome) if ItemResults::has_other_range(&outcome) => {
                     self.commit_items(request, space, change, Some(outcome)).await
@@ -318,7 +338,6 @@ fn needs_follow_up(command: &Command, outcome: &Outcome) -> bool {
     let Change::Owner { change, .. } = &command.change else { return false };
     match outcome {
         Outcome::Refused(Refusal::OtherRange { .. }) => true,
-        Outcome::Refused(Refusal::QuotaExceeded) => command.other_ranges_bytes.is_some(),
         Outcome::Refused(_) => false,
         _ => matches!(change.scope(), Scope::Settings { .. }) || ItemResults::has_other_range(outcome),
     }

@@ -56,8 +56,12 @@ impl QuotaReadings {
         Some(reading.bytes_outside(range.bucket))
     }
 
-    pub(super) fn forget(&self, range: BucketSpace) {
-        self.replace(range, None);
+    /// Makes the next write to the bucket of this range read all ranges again.
+    pub(in crate::client) fn expire(&self, range: BucketSpace) {
+        let Readings { homes, by_home } = &mut *self.0.lock();
+        if let Some(reading) = homes.get(&range).and_then(|home| by_home.get_mut(home)) {
+            reading.bytes_left = 0;
+        }
     }
 
     /// Replaces the reading of the bucket that `range` belongs to, or removes it.
@@ -103,7 +107,7 @@ impl MetadataClient {
             let (Some(home), Some(quota_bytes)) =
                 (ranges.first().filter(|home| home.bucket.range.is_some()), quota_bytes)
             else {
-                readings.forget(range);
+                readings.replace(range, None);
                 return Ok(None);
             };
             let bytes: BTreeMap<_, _> = ranges.iter().map(|range| (range.bucket.id, range.found.bytes)).collect();

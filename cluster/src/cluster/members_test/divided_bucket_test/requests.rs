@@ -205,3 +205,19 @@ async fn the_quota_of_a_bucket_counts_all_its_ranges() {
     assert_eq!(bucket.list("").await.unwrap(), ["b", "n", "z"]);
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_has_just_changed_its_range_counts_once_for_the_quota() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.split("m").await;
+    bucket.set(BucketSetting::Quota(Some(100))).await;
+    let renamer = bucket.through(nodes.on(NodeId(2)));
+    renamer.put("a", &Bytes::from(vec![7; 60])).await;
+    let content = bucket.store(bucket.home, &SMALL, false).await;
+    // With this write, the first node reads that the home has 60 bytes, and it relies on that for a second.
+    bucket.put("b", &SMALL).await;
+    assert_written(&renamer.rename("a", "n").await);
+    assert_written(&bucket.commit_put(bucket.home, "z", content).await);
+    stop_all(nodes).await;
+}
