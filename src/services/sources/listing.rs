@@ -48,7 +48,7 @@ pub(crate) struct SourceQuery<'a> {
 #[derive(Default)]
 pub(crate) struct SourcePage {
     names: BTreeMap<String, Option<VersionRecord>>,
-    /// The last name that was read, unless the source has no further one.
+    /// The name up to which the page has all names of the source, or `None` if it has them all.
     end: Option<String>,
 }
 
@@ -81,7 +81,8 @@ impl SourceService {
                     page.names.insert(prefix, None);
                 }
             }
-            page.end.clone_from(&end);
+            // The bucket's own page may reach further when it is read again, but the names after `own_end` were dropped.
+            page.end = end.as_deref().into_iter().chain(query.own_end).min().map(str::to_owned);
             let Some(end) = end else { break };
             if page.names.len() >= query.limit || query.own_end.is_some_and(|own_end| own_end <= end.as_str()) {
                 break;

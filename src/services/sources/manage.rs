@@ -129,8 +129,8 @@ impl SourceService {
             // After an earlier import, the job would skip every object that has changed since, and still be complete.
             None if !is_empty && new.is_first_only => {
                 return Err(conflict(
-                    "the bucket is not new, and its objects would hide newer ones of the source: import it without a \
-                     source, or accept that with `onggi admin remote source`",
+                    "the bucket is not new: it has objects, which would hide newer ones of the source, or key ranges. \
+                     Import it without a source, or accept that with `onggi admin remote source`",
                 ));
             }
             None => self.begin(check, home, name, &remote, new.on_failure).await?,

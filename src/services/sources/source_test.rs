@@ -11,11 +11,13 @@ use onggi_cluster::Cluster;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::query::{ObjectPage, VersionPage};
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType};
 use onggi_cluster::remote::memory::{Faults, MemoryRemote, add_remote};
 use onggi_cluster::remote::{PutOptions, RemoteBody, RemoteConnector, RemoteRecord, RemoteResult, RemoteStore};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::listing::SourceQuery;
 use super::lookup::PIECE_BYTES;
 use super::{Ended, Ending, NewSource, SourcePhase, SourceStatus, SourcedBucket};
 use crate::accounts::identity::NewUser;
@@ -247,6 +249,27 @@ async fn a_source_ends_only_after_a_whole_last_pass() {
     assert_eq!(store.end(Ending::AfterLastPass).await.unwrap(), Ended::AfterLastPass);
     assert!(store.status_after(&[SourcePhase::LastPass, SourcePhase::Ending]).await.is_none());
     assert_eq!(store.get("z late").await.unwrap(), body(9, 2));
+    store.cluster.stop().await;
+}
+
+/// The bucket's own page is read before and after the source's. Here its objects are deleted in between.
+#[tokio::test]
+async fn a_listing_skips_no_object_of_the_source_if_the_own_page_changes() {
+    let store = Store::new(1).await;
+    store.remote.insert("c", body(1, 0));
+    let sources = &store.services.sources;
+    let (home, record, _) = sources.home_of(&bucket()).await.unwrap();
+    let sourced = SourcedBucket::new(home.owner, &record).unwrap();
+    let read_up_to_b = async |selector| {
+        let own_end = Some("b");
+        let query =
+            SourceQuery { prefix: "", delimiter: None, after: None, limit: 2, selector, own_prefixes: &[], own_end };
+        sources.read_page(&sourced, query).await.unwrap()
+    };
+    let objects = read_up_to_b(VersionSelector::Latest).await.merge_objects(ObjectPage::default(), 2);
+    assert_eq!(objects.next.as_deref(), Some("b"));
+    let versions = read_up_to_b(VersionSelector::Null).await.merge_versions(VersionPage::default(), 2);
+    assert_eq!(versions.next.map(|next| next.key).as_deref(), Some("b"));
     store.cluster.stop().await;
 }
 
