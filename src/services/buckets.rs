@@ -17,6 +17,7 @@ use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting, Counters, Ownership, PublicAccessBlock};
 use onggi_cluster::metadata::field::Field;
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -55,8 +56,8 @@ pub struct BucketSummary {
     pub is_public: bool,
 }
 
-/// Buckets per read of `summaries`.
-const SUMMARIES_PAGE: usize = 1000;
+/// Buckets per read of `names` and `summaries`.
+const BUCKETS_PAGE: usize = 1000;
 
 impl BucketService {
     pub(super) fn new(
@@ -224,19 +225,31 @@ impl BucketService {
         Ok(BucketPage { buckets, is_truncated })
     }
 
+    /// Returns the names of all buckets of the caller. Unlike `summaries`, it needs only the home of a divided bucket.
+    pub async fn names(&self, principal: &Principal) -> Result<Vec<String>> {
+        let mut names: Vec<String> = Vec::new();
+        loop {
+            let page = self.list(principal, "", names.last().cloned(), BUCKETS_PAGE).await?;
+            names.extend(page.buckets.into_iter().map(|bucket| bucket.name));
+            if !page.is_truncated {
+                return Ok(names);
+            }
+        }
+    }
+
     /// Returns all buckets of the caller, with their counters.
     pub async fn summaries(&self, principal: &Principal) -> Result<Vec<BucketSummary>> {
         authorization::authorize(principal, principal.user)?;
         let mut summaries: Vec<BucketSummary> = Vec::new();
         loop {
             let after = summaries.last().map(|last| last.bucket.name.clone());
-            let list = ListBuckets { prefix: String::new(), after, limit: SUMMARIES_PAGE };
+            let list = ListBuckets { prefix: String::new(), after, limit: BUCKETS_PAGE };
             let page = self.metadata.read_buckets(principal.user, list, |view, owner, bucket| {
                 let counters = bucket::query::counters(view, owner, bucket.id)?;
                 Ok((counters, bucket::query::bucket_policy(view, owner, bucket.id)?.unwrap_or_default()))
             });
             let page = page.await?;
-            let is_last = page.len() < SUMMARIES_PAGE;
+            let is_last = page.len() < BUCKETS_PAGE;
             for (bucket, (at_home, access)) in page {
                 let counters = self.metadata.bucket_counters(principal.user, &bucket, at_home).await?;
                 let is_public = authorization::is_public(principal.user, &bucket, access);
@@ -264,6 +277,11 @@ impl BucketService {
             .read_bucket(principal, name, |view, owner, bucket| bucket::query::counters(view, owner, bucket.id))
             .await?;
         self.metadata.bucket_counters(principal.user, &in_bucket.bucket, in_bucket.found).await
+    }
+
+    /// Returns when every key range has the settings of `home`. A change that has failed may have reached only the home.
+    pub async fn share_settings(&self, principal: &Principal, home: &BucketRecord) -> Result<()> {
+        self.metadata.share_settings(BucketSpace::for_user(principal.user, home.id)).await
     }
 
     /// Changes one setting. Only a policy is checked here; the API checks the others.

@@ -116,12 +116,13 @@ impl ReplicationService {
         };
         let assigned = assigned.filter(|(_, mirror)| bucket.as_ref().is_none_or(|bucket| bucket.is(mirror)));
         let destination = Destination::from_remote(remote);
-        match bucket.filter(|bucket| bucket.rules.rules.iter().any(|rule| rule.destination == destination)) {
-            Some(bucket) => {
+        match bucket {
+            Some(bucket) if bucket.rules.rules.iter().any(|rule| rule.destination == destination) => {
                 let rules = bucket.rules.rules.iter().filter(|rule| rule.destination != destination).cloned().collect();
                 self.store_rules(check, bucket, rules).await?;
             }
-            None if assigned.is_none() => return Err(Error::Refused(Refusal::NoSuchDestination)),
+            _ if assigned.is_none() => return Err(Error::Refused(Refusal::NoSuchDestination)),
+            Some(bucket) => self.metadata.share_settings(BucketSpace::for_user(bucket.user, bucket.record.id)).await?,
             None => {}
         }
         if let Some((remote, _)) = assigned {

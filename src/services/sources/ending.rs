@@ -184,6 +184,8 @@ impl SourceService {
         let home = BucketSpace::for_user(job.user, job.bucket);
         self.remove_source(job).await?;
         if self.home_record(home).await?.is_some_and(|record| record.source.is_none()) {
+            // An earlier attempt may have ended the source only at the home, and other ranges would keep their versions.
+            self.metadata.share_settings(home).await?;
             self.forget_unfetched(home).await?;
             self.clear_marks(home).await?;
         }

@@ -157,6 +157,14 @@ impl Bucket {
             ignore_already_exists(buckets.create(&owner, name, new).await)?;
         }
         let record = buckets.get(&owner, name).await?;
+        // An earlier run may have failed after its change had reached the home. Completing it changes no setting, so a dry run
+        // does that too. Startup must not depend on every range.
+        if !run.is_at_startup() {
+            buckets
+                .share_settings(&owner, &record)
+                .await
+                .context("an earlier change has not reached every key range")?;
+        }
         let mut settings = self.changed_settings(&record)?;
         let current_policy = api.services.policies.document(&owner, name).await?;
         let policy = self.policy_after(&current_policy)?;

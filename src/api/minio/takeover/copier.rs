@@ -295,8 +295,7 @@ impl Copier<'_> {
         let services = (self.node.services)().context("no disk is in use")?;
         let mut buckets = Vec::new();
         for user in services.identity.users().await? {
-            let summaries = services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?;
-            buckets.extend(summaries.into_iter().map(|summary| summary.bucket.name));
+            buckets.extend(services.buckets.names(&Principal::new(user, CredentialCheck::none())).await?);
         }
         let share = self.share().await?;
         let mut walk = Walk {
