@@ -82,9 +82,16 @@ pub enum DeliveryError {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
     pub user: UserId,
-    /// A later event of the same key has a greater clock.
+    /// The event's place in its queue.
     pub clock: u64,
     pub record: EventRecord,
+}
+
+impl Event {
+    /// Returns a number that is greater for a later event of the same key, and stays when the event moves to another queue.
+    pub fn sequencer(&self) -> u64 {
+        self.record.first_clock.unwrap_or(self.clock)
+    }
 }
 
 /// Numbers of events of the users whose group this node leads.

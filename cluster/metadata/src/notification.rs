@@ -261,6 +261,9 @@ pub struct EventRecord {
     /// Set for the events in `EventKind::OF_CLASSES`.
     #[since(level = 4)]
     pub class: Option<ClassEvent>,
+    /// Set if the event has moved to another key range, where it is queued under a new clock.
+    #[since(level = 4)]
+    pub first_clock: Option<u64>,
 }
 
 /// The state of a version after a transition or a step of its restore.
@@ -347,6 +350,7 @@ impl From<QueueEvent> for EventRecord {
             request: event.request,
             minio: Some(MinioEvent { name: event.name, headers: event.headers }),
             class: None,
+            first_clock: None,
         }
     }
 }

@@ -245,6 +245,7 @@ fn events_of(user: UserId) -> Vec<Event> {
         alias: None,
         request: None,
         class: None,
+        first_clock: None,
     };
     (0..SENDS_PER_PAGE_MAX as u64).map(|clock| Event { user, clock, record: record(clock) }).collect()
 }

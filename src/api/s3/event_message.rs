@@ -37,7 +37,7 @@ pub fn event_request(sender: &RequestSender, request_id: &str) -> Deferred<Event
 }
 
 pub fn event_message(event: &Event, region: &str) -> Value {
-    build_message(&bucket_event(event), &event.record.rule, event.clock, region)
+    build_message(&bucket_event(event), &event.record.rule, event.sequencer(), region)
 }
 
 pub(crate) fn bucket_event(event: &Event) -> BucketEvent {
@@ -139,6 +139,7 @@ mod tests {
             request: None,
             minio: None,
             class: None,
+            first_clock: None,
         };
         Event { user: UserId(1), clock: 0x19b_0000, record }
     }

@@ -84,7 +84,7 @@ impl Webhooks {
 
     fn message(&self, event: &Event) -> Value {
         if self.notifications.has_minio_events() {
-            dialect::events::message(&bucket_event(event), event.clock, &self.region)
+            dialect::events::message(&bucket_event(event), event.sequencer(), &self.region)
         } else {
             event_message(event, &self.region)
         }

@@ -15,7 +15,7 @@ use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BucketId, OwnerKey};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, ReplicationKey};
-use crate::notification::EventCounts;
+use crate::notification::{EventCounts, EventRecord};
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::Refusal;
 use crate::replication::OutboxRecord;
@@ -250,8 +250,12 @@ fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]
     count_queued(bucket, &key, &row.value, 1)?;
     // Queued rows get new clocks, because another group's may be taken here. Those of one name arrive in order.
     let row_key = match key {
-        Key::Owner(_, OwnerTableKey::Event { target, .. }) => {
-            OwnerSpace(space.owner).event(&target, bucket.draft.next_clock())
+        Key::Owner(_, OwnerTableKey::Event { target, clock }) => {
+            let mut event = EventRecord::from_bytes(&row.value)?;
+            event.first_clock.get_or_insert(clock);
+            let row_key = OwnerSpace(space.owner).event(&target, bucket.draft.next_clock());
+            bucket.draft.put(row_key, &event);
+            return Ok(());
         }
         Key::Bucket(_, BucketKey::Replication(ReplicationKey::Outbox { destination, .. })) => {
             space.outbox_row(destination, bucket.draft.next_clock())

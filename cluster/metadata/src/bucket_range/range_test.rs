@@ -12,6 +12,7 @@ use crate::bucket_range::map::{MOVES_MAX, MapChange, RANGES_MAX};
 use crate::bucket_range::{Edge, Forward, Goal, Heirs, NameRange, ParcelLimit, Phase, RangeChange, RangeMove, query};
 use crate::id::{BlobId, BucketId, RequestId, UserId};
 use crate::key::BucketSpace;
+use crate::notification;
 use crate::object::Compression;
 use crate::object::command::{NewContent, PutObject, WriteCondition};
 use crate::object::external::{self, BodyResult};
@@ -218,6 +219,23 @@ fn a_divided_bucket_is_deleted_only_after_its_merge() {
     let merge = groups.begin_move(upper.bucket, Edge::Lower, Goal::All).unwrap();
     groups.run_move(&merge);
     assert_eq!(groups.commit(home.owner, OwnerChange::DeleteBucket { bucket: home.bucket }), Outcome::Done);
+}
+
+#[test]
+fn an_event_keeps_its_first_clock_through_all_moves() {
+    let mut groups = Groups::new(false);
+    let home = groups.home;
+    groups.commit(home.owner, notifications(home.bucket, None));
+    groups.put_inline("x", 10);
+    let event_in = |groups: &Groups, range: BucketSpace| {
+        notification::query::events(groups.view(range.owner), range.owner, model::TARGET, 1).unwrap().remove(0)
+    };
+    let (first_clock, _) = event_in(&groups, home);
+    let upper = groups.split(Edge::Upper, at("m"));
+    assert_eq!(event_in(&groups, upper).1.first_clock, Some(first_clock));
+    let merge = groups.begin_move(upper.bucket, Edge::Lower, Goal::All).unwrap();
+    groups.run_move(&merge);
+    assert_eq!(event_in(&groups, home).1.first_clock, Some(first_clock));
 }
 
 #[test]

@@ -85,5 +85,6 @@ fn event(kind: EventKind) -> EventRecord {
         request: None,
         minio: None,
         class: None,
+        first_clock: None,
     }
 }

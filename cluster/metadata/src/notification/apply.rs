@@ -238,6 +238,7 @@ impl BucketDraft<'_, '_> {
                     headers: written.map(|object| object.headers.clone()),
                 }),
                 class,
+                first_clock: None,
             };
             append(self.draft, OwnerSpace(self.space.owner), target, &event)?;
         }

@@ -91,7 +91,7 @@ pub(super) fn plain_written(written: ObjectWritten) -> ObjectWritten {
 }
 
 pub(super) fn plain_event(event: EventRecord) -> EventRecord {
-    EventRecord { time_ms: 0, version: event.version.map(plain_id), ..event }
+    EventRecord { time_ms: 0, first_clock: None, version: event.version.map(plain_id), ..event }
 }
 
 /// Removes all that depends on clocks, on the sender of replicas, and on where the bytes are.
