@@ -24,6 +24,8 @@ const STEP_OBJECTS_MIN: u64 = 16;
 pub(super) struct Growth {
     latest: Observation,
     at_last_verdict: Observation,
+    /// Whether the range has grown by a step since it was first observed.
+    has_verdict: bool,
     is_ascending: bool,
     /// Whether the range has no object at its lower boundary. An automatic split leaves one there, and if the names ascend,
     /// that one expires first.
@@ -75,6 +77,7 @@ impl Growth {
         let was_ascending = self.is_ascending;
         if self.has_grown_by_a_step(objects) {
             self.is_ascending = self.has_grown_at_end(view, range, names)?;
+            self.has_verdict = self.at_last_verdict.last_name.is_some();
             self.at_last_verdict = self.latest.clone();
         }
         // If the range was not known to ascend, its last observation may be old. The last name may then have advanced long
@@ -90,6 +93,12 @@ impl Growth {
     /// Returns whether the observation of this check has found that the range can be cut at its end.
     pub(super) fn is_cuttable(&self, now: Instant) -> bool {
         self.cuttable_at == Some(now)
+    }
+
+    /// Returns whether the last name has advanced in this check and in most earlier ones, and no verdict speaks against a cut.
+    pub(super) fn may_become_cuttable(&self, now: Instant) -> bool {
+        let is_advancing = self.advanced_at == Some(now) && self.advances > 1 && self.advances_regularly();
+        is_advancing && (self.is_ascending || !self.has_verdict) && !self.is_expiring
     }
 
     /// Returns whether the range is the end of a log that was appended to within `time`.

@@ -199,7 +199,7 @@ pub(super) fn decide(
     }
     if capacity.may_add_group && range.objects >= OBJECTS_MIN {
         let for_load = goal_for_load(limits, capacity, range, history, now);
-        if let Some(goal) = for_load.or_else(|| goal_for_size(limits, capacity, range, history)) {
+        if let Some(goal) = for_load.or_else(|| goal_for_size(limits, capacity, range, history, now)) {
             return Some(Action::Spread(goal));
         }
     }
@@ -249,14 +249,25 @@ fn goal_for_load(
     }
 }
 
-fn goal_for_size(limits: &RangeLimits, capacity: &Capacity, range: &Measured, history: &History) -> Option<Goal> {
+fn goal_for_size(
+    limits: &RangeLimits,
+    capacity: &Capacity,
+    range: &Measured,
+    history: &History,
+    now: Instant,
+) -> Option<Goal> {
     if !should_split_early(limits, capacity, range) {
         return None;
     }
     // In a range that grows fast, half of the present entries are less than half by the time they have moved.
     let growing = history.busy.as_ref().filter(|busy| 10 * range.entries > 11 * busy.entries_at_start);
     let boundary = growing.and_then(|busy| busy.boundary());
-    Some(boundary.map_or_else(|| range.half(), |boundary| Goal::Boundary(boundary.to_owned())))
+    if let Some(boundary) = boundary {
+        return Some(Goal::Boundary(boundary.to_owned()));
+    }
+    // The end of a fast log grows while it is moved. After a halving, it would again be due before it is known to ascend.
+    let is_end_of_fast_log = history.attempts == 0 && history.growth.may_become_cuttable(now);
+    Some(if is_end_of_fast_log { Goal::Entries(limits.early_entries() / 4) } else { range.half() })
 }
 
 /// Chooses among the neighbours, given with their entries, the one that takes an emptied range. The smaller one comes

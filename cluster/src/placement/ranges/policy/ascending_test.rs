@@ -42,6 +42,8 @@ struct Bucket {
     /// The names in `view`, in order.
     objects: Vec<String>,
     appended: u64,
+    /// How many objects are appended while a hundred are moved.
+    appends_during_move: usize,
     ranges: Vec<(NameRange, History)>,
     now: Instant,
     splits: usize,
@@ -62,6 +64,7 @@ impl Bucket {
             view: MemoryView::default(),
             objects: Vec::new(),
             appended: 0,
+            appends_during_move: 0,
             ranges: vec![(NameRange::ALL, History::default())],
             now: Instant::now(),
             splits: 0,
@@ -81,12 +84,16 @@ impl Bucket {
     /// Adds objects to the folder `log/`, and checks the ranges after every `step` of them.
     fn append(&mut self, count: u64, step: u64) {
         for _ in 0..count {
-            self.put(format!("log/{:06}", self.appended));
-            self.appended += 1;
+            self.append_one();
             if self.appended.is_multiple_of(step) {
                 self.check();
             }
         }
+    }
+
+    fn append_one(&mut self) {
+        self.put(format!("log/{:06}", self.appended));
+        self.appended += 1;
     }
 
     /// Each day deletes all but the newest `kept` objects of `log/`, and adds `added`.
@@ -191,6 +198,7 @@ impl Bucket {
         self.ranges.insert(range + 1, (upper.unwrap(), History::default()));
         self.splits += 1;
         self.moved_entries += moved_entries;
+        (0..moved_entries * self.appends_during_move / 100).for_each(|_| self.append_one());
     }
 
     fn merge(&mut self, range: usize) {
@@ -223,6 +231,19 @@ fn ascending_names_get_as_many_ranges_as_by_halving_and_stay_where_they_are() {
         assert_eq!(cut.moved_entries, sizes[0] as usize + 8 * (cut.splits - 1), "only the first split halves");
         assert!(cut.splits.abs_diff(halved.splits) <= 1, "{sizes:?}, {:?}", halved.sizes());
         assert!(sizes[..cut.splits].iter().all(|entries| (190..=LIMITS.entries_max).contains(entries)), "{sizes:?}");
+    }
+}
+
+#[test]
+fn a_log_that_grows_while_it_is_moved_is_cut_from_its_third_split_on() {
+    for appends_during_move in (0..=80).step_by(5) {
+        // A fast log is busy, so that every check observes it.
+        let mut bucket = Bucket { appends_during_move, reads: Reads::OfTheNewestObject, ..Bucket::new(6) };
+        bucket.append(4_000, 10);
+        let sizes = bucket.sizes();
+        let moved_entries_max = sizes[0] as usize + 100 + 8 * (bucket.splits - 2);
+        assert!(bucket.moved_entries <= moved_entries_max, "{appends_during_move} %: {}", bucket.moved_entries);
+        assert!(sizes[..bucket.splits].iter().all(|entries| *entries >= 190), "{appends_during_move} %: {sizes:?}");
     }
 }
 
