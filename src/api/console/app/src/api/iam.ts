@@ -1,5 +1,6 @@
 // API calls for the IAM users, groups and policies of the signed-in user's account, with the parameters and answers of AWS.
-import { exchange } from './http'
+import { t } from '../words/words'
+import { ApiError, exchange } from './http'
 import type { CreatedKey } from './types'
 import { membersOf, textOf, textsOf } from './xml'
 
@@ -125,9 +126,13 @@ export async function changePolicy({ arn: PolicyArn }: Policy, PolicyDocument: s
   await ask('CreatePolicyVersion', { PolicyArn, PolicyDocument, SetAsDefault: 'true' })
 }
 
-/** Deletes a policy, after it was detached from all who have it. No call lists those, so each one is asked. */
-export async function removePolicy({ arn: PolicyArn }: Policy): Promise<void> {
+/**
+ * Deletes a policy, after it was detached from all who have it. No call lists those, so each one is asked. It is refused if
+ * more have it than the user was told.
+ */
+export async function removePolicy({ arn: PolicyArn, attachments }: OwnPolicy): Promise<void> {
   let left = Number(textOf(await ask('GetPolicy', { PolicyArn }), 'AttachmentCount'))
+  if (left > attachments) throw new ApiError(409, 'conflict', t('changed_meanwhile'))
   for (const kind of ['Group', 'Role', 'User'] as const) {
     for (const { name } of left > 0 ? await list(kind) : []) {
       if (left === 0 || !(await attached({ kind, name })).some(({ arn }) => arn === PolicyArn)) continue

@@ -149,6 +149,8 @@
 
   /** Asks first if nothing could be brought back. */
   async function remove(entries: Entry[]) {
+    // Versioning may have been suspended since the page was loaded.
+    if (keepsVersions && !(await attempt(() => loadBucket(name).then(() => true)))) return
     if (keepsVersions) return removeNow(entries)
     unwanted = { entries, count: null }
     const count = await attempt(() => counted(name, entries))

@@ -4,6 +4,7 @@
   import { usage } from '../api/account'
   import * as admin from '../api/admin'
   import * as api from '../api/buckets'
+  import { ApiError } from '../api/http'
   import * as remotesApi from '../api/remotes'
   import { Asked } from '../app/asked.svelte'
   import { bucketAddress, router } from '../app/route.svelte'
@@ -33,6 +34,8 @@
   /** `undefined` until the first answer, and `null` if the user has no such bucket. */
   let bucket = $state.raw<api.Bucket | null>()
   let typed = $state('')
+  /** Whether the server has found something that the counters did not show, such as new objects or marks of deletions. */
+  let isKnownNotEmpty = $state(false)
 
   const { asCount, asTyped } = settings
   const modes = [
@@ -42,7 +45,7 @@
 
   const keepsVersions = $derived(bucket?.versioning === 'enabled')
   const ofDrive = $derived(bucket?.versioning === 'revisions' ? t('setting_of_drive') : '')
-  const isEmpty = $derived(bucket?.versions === 0 && bucket.bytes === 0)
+  const isEmpty = $derived(!isKnownNotEmpty && bucket?.versions === 0 && bucket.bytes === 0)
 
   const limited = new Asked(async () => (await admin.buckets()).find((one) => one.name === name) ?? null)
   const targets = new Asked(admin.targets)
@@ -60,8 +63,16 @@
 
   const remove = () =>
     attempt(async () => {
-      // Marks of deletions may be left in an empty bucket.
-      await api.deleteBucket(name, true)
+      try {
+        // Objects are deleted only after the name was typed, because the counters may be as old as the page.
+        await api.deleteBucket(name, !isEmpty)
+      } catch (error) {
+        if (isEmpty && error instanceof ApiError && error.code === 'conflict') {
+          await load()
+          isKnownNotEmpty = true
+        }
+        throw error
+      }
       toasts.say(t('bucket_deleted', { name }))
       router.go('/buckets', { replace: true })
     })

@@ -3,6 +3,7 @@
   import { untrack } from 'svelte'
   import * as api from '../api/buckets'
   import type { ObjectVersion } from '../api/buckets'
+  import { ApiError } from '../api/http'
   import type { Entry } from '../api/types'
   import { copyText, toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
@@ -78,6 +79,11 @@
   const purge = (version: string) =>
     attempt(async () => {
       unwanted = null
+      // While versioning is suspended, a new object takes over the id `null`.
+      if (version === 'null' && (await api.versions(bucket, key)).versions[0]?.version === version) {
+        await load()
+        throw new ApiError(409, 'conflict', t('changed_meanwhile'))
+      }
       const [result] = await api.remove(bucket, [{ key, version }])
       if (result?.error) throw new Error(result.error)
       await Promise.all([load(), changed()])

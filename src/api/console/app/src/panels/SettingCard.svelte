@@ -2,6 +2,7 @@
 <script lang="ts" generics="T extends object">
   import { onMount, untrack, type Snippet } from 'svelte'
   import * as api from '../api/buckets'
+  import { ApiError } from '../api/http'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
@@ -52,7 +53,15 @@
   }
 
   async function save(wish: string) {
-    const saved = await attempt(async () => (await api.set(bucket.name, form.setting, wish), true))
+    const saved = await attempt(async () => {
+      // What another tool has changed since the card was loaded must not be overwritten unseen.
+      if ((await api.setting(bucket.name, form.setting)) !== document) {
+        await load()
+        throw new ApiError(409, 'conflict', t('changed_meanwhile'))
+      }
+      await api.set(bucket.name, form.setting, wish)
+      return true
+    })
     if (!saved) return
     toasts.say(t('user_saved'))
     await Promise.all([load(), changed?.()])

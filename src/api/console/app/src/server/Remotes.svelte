@@ -61,7 +61,9 @@
     return found.ask()
   }
 
-  function remove({ name, used_by }: api.Remote) {
+  async function remove({ name, used_by }: api.Remote) {
+    // The question names the mirrors that end with the remote, also those that are newer than the page.
+    await found.ask()
     const [title, action, uses] = [t('node_removed_of', { name }), t('node_removed'), usesOf(name).join(', ')]
     const run = () => api.remove(name).then(found.ask)
     if (used_by.length > 0) question = { title, action, text: t('remote_in_use', { uses: uses || used_by.join(', ') }) }

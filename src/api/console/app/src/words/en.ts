@@ -627,6 +627,7 @@ export const en = {
   keys_search: '/: search, U: upload, ?: this list',
 
   error_offline: 'The server does not respond. Try again in a moment.',
+  changed_meanwhile: 'This was changed elsewhere meanwhile. Look at it again.',
   error_busy: 'The server cannot do this right now. Try again in a moment.',
   error_full: 'The disks of the server are full. Its administrator can add space.',
   error_quota: 'There is not enough storage at the destination. Empty its trash, delete old versions, or ask the administrator for more.',
