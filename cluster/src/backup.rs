@@ -16,6 +16,7 @@ use futures::{Stream, StreamExt};
 use onggi_types::format::{Level, Record};
 use sha2::{Digest, Sha256};
 
+use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::{HeldView, MetadataClient, Route};
 use crate::data::{ContentStream, DataClient};
 use crate::error::{Error, ErrorKind, Result};
@@ -225,8 +226,7 @@ impl Backups {
     async fn packs_of_cut(&self, user: UserId) -> Result<Packs> {
         // The restored cluster would not know that its ranges and loans contradict each other.
         if self.metadata.is_reconciling(user).await? {
-            let context = "the key ranges of the user are being reconciled after a recovery: try again later";
-            return Err(Error::new(ErrorKind::Unavailable, context));
+            return Err(reconciling_error());
         }
         self.data.readers().start_backup_lease(user.owner_key());
         let mut cut = Cut::open(&self.metadata, user).await?;
@@ -414,9 +414,13 @@ impl Backups {
             if newer.as_ref() == Some(&name) {
                 // Either way, the bucket stays if it has a locked version.
                 let drop = Change::Owner { owner, change: OwnerChange::DropBucket { bucket } };
-                if self.metadata.commit(drop).await? == Outcome::Refused(Refusal::BucketDivided) {
-                    self.metadata.commit_range(owner, RangeChange::CloseBucket { home: bucket }).await?;
-                    self.metadata.finish_drop(BucketSpace::new(owner, bucket)).await?;
+                match self.metadata.commit(drop).await? {
+                    Outcome::Refused(Refusal::BucketDivided) => {
+                        self.metadata.commit_range(owner, RangeChange::CloseBucket { home: bucket }).await?;
+                        self.metadata.finish_drop(BucketSpace::new(owner, bucket)).await?;
+                    }
+                    Outcome::Refused(Refusal::RangeBusy) => return Err(reconciling_error()),
+                    _ => {}
                 }
             }
             newer = Some(name);

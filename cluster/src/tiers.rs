@@ -265,6 +265,7 @@ impl Tiers {
                 return conflict(format!("the tier still takes blobs: run `onggi admin tier drain {class}` first"));
             };
             let is_settled = self.metadata.now_ms() >= draining_since_ms.saturating_add(FORCE_WAIT_MS);
+            self.metadata.check_reconciled().await?;
             let blobs = self.referenced_blobs(tier.id).await?;
             if blobs > 0 {
                 return conflict(format!("objects still have blobs in the tier ({blobs}): wait until it is drained"));

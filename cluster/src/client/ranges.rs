@@ -12,7 +12,7 @@ mod map_cache;
 mod moves;
 mod pace;
 mod quota;
-mod reconciliation;
+pub(crate) mod reconciliation;
 mod removal;
 mod routes;
 mod settings;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UserId};
@@ -250,6 +251,7 @@ impl LifecycleJob {
             Outcome::Refused(refusal @ (Refusal::NoSuchBucket | Refusal::NoSuchUpload)) => {
                 Ok(Outcome::Refused(refusal))
             }
+            Outcome::Refused(Refusal::RangeBusy) => Err(reconciling_error()),
             Outcome::Refused(refusal) => {
                 Err(Error::new(ErrorKind::Internal, format!("a change by lifecycle rules was refused: {refusal:?}")))
             }

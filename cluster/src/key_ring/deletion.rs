@@ -75,6 +75,7 @@ impl KeyRing {
                 Ok(key) => key,
                 Err(refusal) => return Ok(KeyDeletion::Refused(refusal)),
             };
+            self.metadata.check_reconciled().await?;
             if let Some(locked) = self.find_locked(&key).await? {
                 return Ok(KeyDeletion::Needed(locked));
             }

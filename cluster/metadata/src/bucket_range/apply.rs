@@ -4,8 +4,9 @@
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
-use crate::bucket::{self, BucketRecord};
+use crate::bucket::{self, BucketRecord, Versioning};
 use crate::bucket_range::name_index::{self, IndexedRange};
+use crate::bucket_range::recovery::Stage;
 use crate::bucket_range::scope::Scope;
 use crate::bucket_range::{
     BucketRange, RangeChange, RangeHomeRecord, forward, handover, message, query, recovery, settings,
@@ -102,8 +103,13 @@ fn end_range(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId) -> Decis
 
 /// Refuses to delete or drop a range that is not the whole bucket.
 pub(crate) fn check_undivided(draft: &Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<()> {
-    let range = bucket::query::bucket_by_id(draft.view(), owner, bucket)?.and_then(|record| record.range);
-    if range.is_some_and(|range| !range.is_whole()) { Err(Refusal::BucketDivided.into()) } else { Ok(()) }
+    let Some(record) = bucket::query::bucket_by_id(draft.view(), owner, bucket)? else { return Ok(()) };
+    if record.range.is_some_and(|range| !range.is_whole()) {
+        return Err(Refusal::BucketDivided.into());
+    }
+    // A home that has lost its first move looks whole. Its other ranges would be dropped with it, whatever they hold.
+    let may_have_lost_ranges = draft.recovery.stage == Stage::Bounds && record.versioning != Versioning::Revisions;
+    if may_have_lost_ranges { Err(Refusal::RangeBusy.into()) } else { Ok(()) }
 }
 
 /// Completes a command of an owner that was not refused.

@@ -5,6 +5,7 @@
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
+use crate::bucket_range::recovery::Stage;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, RequestId, UserId, VersionId};
 use crate::key::SystemSpace;
@@ -42,6 +43,10 @@ pub(crate) fn mark(draft: &mut Draft<'_>, user: UserId, bucket: BucketId, has_ch
 
 pub(crate) fn expire_versions(draft: &mut Draft<'_>, owner: OwnerKey, expire: &ExpireVersions) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, expire.bucket)?;
+    // Another range may have a newer version of the name, which a delete marker from here would hide.
+    if bucket.draft.recovery.stage == Stage::Bounds {
+        return Err(Refusal::RangeBusy.into());
+    }
     bucket.is_expiry = true;
     let lifecycle: LifecycleRecord = bucket.draft.get(&bucket.space.lifecycle())?.unwrap_or_default();
     let mut expired = Vec::with_capacity(expire.versions.len());

@@ -32,6 +32,10 @@ const EXTRA_PASSES_MAX: usize = 8;
 
 const ALL_KEYS: RangeRecord = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
 
+pub(crate) fn reconciling_error() -> Error {
+    Error::new(ErrorKind::Unavailable, "the key ranges are being reconciled after a recovery: try again later")
+}
+
 impl MetadataClient {
     pub(crate) async fn recovery_state(&self, group: GroupId) -> Result<RecoveryState> {
         let view = self.current_view(group).await?;
@@ -46,6 +50,17 @@ impl MetadataClient {
             }
         }
         Ok(false)
+    }
+
+    /// Fails while any group waits for the reconciliation, or takes part in it. A search may then miss versions and blobs,
+    /// so it cannot prove that something is unused.
+    pub(crate) async fn check_reconciled(&self) -> Result<()> {
+        for group in self.remaining_groups() {
+            if self.recovery_state(group).await?.is_reconciling() {
+                return Err(reconciling_error());
+            }
+        }
+        Ok(())
     }
 
     /// Makes the leader of the system group reconcile the cluster, unless it is about to.

@@ -20,6 +20,7 @@ use crate::error::ErrorKind;
 use crate::field::Record;
 use crate::id::{BlobId, BucketId, OwnerKey, VersionId};
 use crate::key::BucketSpace;
+use crate::lifecycle::ExpireVersions;
 use crate::object::command::{CopyObject, DeleteObject, NewContent, VersionSelector, WriteCondition};
 use crate::object::lock::ObjectLock;
 use crate::outcome::{Outcome, Refusal};
@@ -258,6 +259,18 @@ fn a_lender_that_has_lost_a_copy_frees_nothing_before_the_loans_are_counted() {
     groups.delete(upper, "x", VersionSelector::Latest);
     groups.deliver_all();
     assert_eq!(groups.group(home.owner).freed.len(), 1);
+}
+
+#[test]
+fn a_home_that_has_lost_its_first_move_is_not_deleted_and_expires_nothing() {
+    let mut groups = Groups::new(true);
+    let home = groups.home;
+    groups.change_recovery(&[home.owner], RecoveryChange::EntriesDiscarded);
+    let bucket = home.bucket;
+    let expire = OwnerChange::ExpireVersions(ExpireVersions { bucket, versions: Vec::new() });
+    for change in [expire, OwnerChange::DeleteBucket { bucket }, OwnerChange::DropBucket { bucket }] {
+        assert_eq!(groups.commit(home.owner, change), BUSY);
+    }
 }
 
 #[test]
