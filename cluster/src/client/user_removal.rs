@@ -3,7 +3,10 @@
 //!
 //! Invariant: the user is disabled first, and no bucket is dropped while another one has to stay.
 
+use std::time::Duration;
+
 use crate::client::bucket_steps::in_own_task;
+use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::user_keys::ListBuckets;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
@@ -24,6 +27,9 @@ use crate::metadata::view::MetadataView;
 /// Maximum number of passes over the user's buckets. Each pass finds the buckets that requests in flight created in the
 /// meantime.
 const ROUNDS_MAX: usize = 10;
+
+/// Nodes cache credentials, so for this long after a user was disabled, they may still propose the user's changes.
+pub const REVOCATION_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum UserRemovalOutcome {
@@ -54,10 +60,18 @@ impl MetadataClient {
             return self.finish_removal(user).await;
         }
         self.check_level().await?;
+        // The drive could be dropped then, but no other bucket.
+        if with_files && self.is_reconciling(user).await? {
+            return Err(reconciling_error());
+        }
         if let Some(refused) = self.first_refusal(user, with_files).await? {
             return Ok(refused);
         }
         self.set_enabled(&record, false).await?;
+        if !with_files {
+            // The drive is dropped whatever it holds by then, so a write must not be acknowledged after the next check.
+            tokio::time::sleep(REVOCATION_TIME).await;
+        }
         // Check again: now that the user is disabled, only requests in flight can create or lock anything.
         if let Some(refused) = self.first_refusal(user, with_files).await? {
             self.set_enabled(&record, record.enabled).await?;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use crate::error::Result;
 
 /// How long a passed check stays valid. A node also caches credentials for half a second, so a revocation takes effect
-/// within a second.
+/// within a second. The removal of a user relies on that (`REVOCATION_TIME`).
 const FRESH_FOR: Duration = Duration::from_millis(500);
 
 /// What must still be true when a change is committed: that the credential is valid, and that the policies and roles

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use onggi_cluster::client::user_removal::REVOCATION_TIME;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -31,8 +32,6 @@ use crate::name::BucketName;
 /// Maximum number of concurrent handovers on a node. Each reads and writes as fast as it can.
 const CONCURRENT_HANDOVERS_MAX: usize = 4;
 const CONCURRENT_COPIES: usize = 16;
-/// The number of buckets per read.
-const PAGE: usize = 1_000;
 /// Name of the device in the history of the files.
 const DEVICE: &str = "handover";
 /// The most handovers that a node remembers, including finished ones whose result may still be requested.
@@ -166,6 +165,7 @@ impl HandoverService {
 
     async fn run(&self, user: &UserRecord, route: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
         self.identity.set_user_enabled(user.id, false).await?;
+        tokio::time::sleep(REVOCATION_TIME).await;
         // A request that had begun earlier may have created a bucket.
         self.check_buckets(&route.from.principal).await?;
         self.copy(route, progress).await?;
@@ -175,22 +175,17 @@ impl HandoverService {
     /// Fails if the user has buckets other than the drive. Buckets have settings, versions and names that a folder
     /// cannot keep.
     async fn check_buckets(&self, user: &Principal) -> Result<()> {
-        let mut after = None;
-        loop {
-            let page = self.buckets.list(user, "", after.take(), PAGE).await?;
-            for bucket in &page.buckets {
-                if !BucketName::parse(&bucket.name)?.is_drive() {
-                    return Err(Error::BucketBlocksHandover(bucket.name.clone()));
-                }
-            }
-            match page.buckets.into_iter().last() {
-                Some(last) if page.is_truncated => after = Some(last.name),
-                _ => return Ok(()),
+        for name in self.buckets.names(user).await? {
+            if !BucketName::parse(&name)?.is_drive() {
+                return Err(Error::BucketBlocksHandover(name));
             }
         }
+        Ok(())
     }
 
     async fn copy(&self, route: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
+        let totals = self.drive.entry(&route.from, At::Entry(EntryId::ROOT)).await?.record.totals();
+        progress.send_modify(|progress| (progress.files, progress.bytes) = (totals.files, totals.bytes));
         let copier = Copier {
             drive: &self.drive,
             from: &route.from,

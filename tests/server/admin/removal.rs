@@ -99,6 +99,24 @@ async fn files_are_transferred_to_another_user_even_if_the_node_dies_meanwhile()
     assert_eq!(node.admin_json(&["user", "list"])["users"].as_array().unwrap().len(), 2);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn every_file_that_was_acknowledged_during_a_transfer_arrives() {
+    let node = Node::start(&[]);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
+    ana.put("/0.txt", "", b"file").await.ok();
+    let command = ["user", "delete", "ana", "--give-files-to", "ben"];
+    let mut transfer = node.admin_command(crate::node::ACCESS_KEY, crate::node::SECRET_KEY, &command).spawn().unwrap();
+    let mut acknowledged = 1;
+    while ana.put(&format!("/{acknowledged}.txt"), "", b"file").await.status == 200 {
+        acknowledged += 1;
+    }
+    assert!(transfer.wait().unwrap().success());
+    for number in 0..acknowledged {
+        assert_eq!(ben.get(&format!("/Files of ana/{number}.txt")).await.status, 200, "{number} of {acknowledged}");
+    }
+}
+
 #[tokio::test]
 async fn files_that_cannot_be_transferred_stay() {
     let node = Node::start(&[]);

@@ -89,7 +89,9 @@ async fn an_empty_drive_does_not_block_the_removal() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     make_bucket(&cluster, "anna--drive", false).await;
+    let started_at = tokio::time::Instant::now();
     assert_eq!(remove(&cluster, false).await, UserRemovalOutcome::Done);
+    assert!(started_at.elapsed() >= super::REVOCATION_TIME, "a node may still have accepted an upload");
     assert!(user_names(&cluster).await.is_empty());
     cluster.stop().await;
 }

@@ -20,6 +20,8 @@ use crate::error::{Error, Result};
 
 /// The number of entries per read of a whole drive.
 const PAGE: usize = 1_000;
+/// How often the copy of a whole drive catches up with its changes, before it gives up.
+const CATCH_UPS_MAX: usize = 100;
 
 /// What a copier does with a file that it cannot store as it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,11 +44,12 @@ pub(crate) struct Copier<'a> {
 
 impl Copier<'_> {
     /// Copies a whole drive of any size into `folder`, which it creates. It calls `on_file` with the size of each file
-    /// that has arrived. Entries that change in the meantime may be left out.
+    /// that has arrived. It then follows the changes until there are none, so an entry that changes may be copied twice.
     pub async fn copy_drive(&self, folder: &str, on_file: &(dyn Fn(u64) + Sync)) -> Result<()> {
         self.ensure_folder(name::tree_path(folder)?).await?;
         let mut page = self.drive.list(self.from, At::Entry(EntryId::ROOT), true, PAGE).await?;
-        loop {
+        let mut catch_ups = 0;
+        while catch_ups < CATCH_UPS_MAX {
             let mut members = Vec::new();
             for item in page.items {
                 if let Item::Entry(Entry { path, record }) = item {
@@ -54,11 +57,14 @@ impl Copier<'_> {
                 }
             }
             self.copy_members(&members, folder, on_file).await?;
-            if !page.has_more {
+            catch_ups += usize::from(!page.has_more);
+            page = self.drive.next_page(self.from, page.next, PAGE).await?;
+            if catch_ups > 0 && page.items.is_empty() && !page.has_more {
                 return Ok(());
             }
-            page = self.drive.next_page(self.from, page.next, PAGE).await?;
         }
+        let context = "the drive keeps changing while it is copied: try again";
+        Err(onggi_cluster::Error::new(onggi_cluster::ErrorKind::Unavailable, context).into())
     }
 
     /// Copies the members of a folder to the same paths below `folder`. It calls `on_file` with the size of each file
