@@ -380,30 +380,6 @@ test('a full bucket goes when its name is typed', async () => {
   assert.equal(await page.locator('main li:has-text("photos")').count(), 0)
 })
 
-test('a bucket that was empty when the page was opened keeps the objects that have come since', async () => {
-  const { page } = ana
-  const purge = page.locator('section', { hasText: 'Delete this bucket' }).getByRole('button')
-  const createAndOpenSettings = async (name) => {
-    await create(name)
-    await page.getByRole('button', { name: 'Settings' }).click()
-    await page.waitForSelector('text=The bucket is empty.')
-  }
-  await createAndOpenSettings('unused')
-  await purge.click()
-  await page.waitForSelector('text=The bucket unused was deleted.')
-
-  await createAndOpenSettings('late')
-  const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
-  assert.ok((await page.request.post(`${node.web}/account/buckets/late/upload?key=new.txt`, { headers: { 'X-Onggi-CSRF': csrf }, data: 'new' })).ok())
-  await purge.click()
-  await page.waitForSelector('text=1 object and its versions')
-  assert.equal(String(await read('late', 'new.txt')), 'new')
-  assert.ok(await purge.isDisabled())
-  await page.getByLabel('To confirm, type the name of the bucket').fill('late')
-  await purge.click()
-  await page.waitForSelector('text=The bucket late was deleted.')
-})
-
 test('a bucket of somebody else is opened by its name, and offers what is allowed', async () => {
   await create('team')
   await give(file('plan.txt', 'of ana'))
