@@ -79,6 +79,8 @@ pub struct GroupSet {
 impl GroupSet {
     /// Opens only the system group, which knows the other groups.
     pub async fn open(options: GroupSetOptions, opening: Opening) -> Result<Arc<Self>> {
+        let files = options.snapshot_files.clone();
+        blocking::run("remove old snapshots", move || Ok(snapshot_install::remove_abandoned(&files)?)).await?;
         let config = options.raft.to_config(&options.cluster_name)?;
         let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
@@ -148,9 +150,9 @@ impl GroupSet {
         Ok(state.is_some() || has_log || self.install_bytes(group).await?.is_some())
     }
 
-    /// Runs `change`, which opens or retires a group. If it has to wait for the install of a large snapshot, it
-    /// continues in the background, so that it delays neither a start nor other groups. Does nothing while such a
-    /// change is running.
+    /// Runs `change`, which opens or retires a group. If it has to wait for the install of a large snapshot, or for
+    /// the space to install any, it continues in the background, so that it delays neither a start nor other groups.
+    /// Does nothing while such a change is running.
     pub async fn run_now_or_in_background(
         self: &Arc<Self>,
         group: GroupId,
@@ -160,7 +162,9 @@ impl GroupSet {
         if is_running {
             return Ok(());
         }
-        if self.install_bytes(group).await?.is_none_or(|bytes| bytes <= self.options.raft.quick_install_bytes_max) {
+        let can_install = !self.options.metadata_store.is_degraded();
+        let is_quick = |bytes: u64| can_install && bytes <= self.options.raft.quick_install_bytes_max;
+        if self.install_bytes(group).await?.is_none_or(is_quick) {
             change.await?;
             self.background_changes.lock().remove(&group);
             return Ok(());

@@ -219,20 +219,34 @@ fn an_interrupted_install_deletes_nothing_of_a_group_that_was_split_off() {
 
 #[test]
 fn a_replica_whose_install_was_interrupted_can_take_over() {
-    simulate(1, async || {
+    take_over_during_install(true);
+}
+
+#[test]
+fn a_replica_whose_install_had_changed_no_record_yet_can_take_over() {
+    take_over_during_install(false);
+}
+
+fn take_over_during_install(has_new_position: bool) {
+    simulate(1, async move || {
         let mut nodes = Nodes::start_as_voters().await;
         let keys = GroupKeys::system();
         create_user(nodes.system(ANNA), "early").await.expect("commits");
         nodes.until("Clara has a log", |test| test.users(CLARA).contains("early")).await;
         nodes.kill(CLARA).await;
-        create_user(nodes.system(ANNA), "late").await.expect("commits");
+        // The snapshot must reach beyond the entry of the takeover, if that follows Clara's log.
+        for name in ["late", "later", "last"] {
+            create_user(nodes.system(ANNA), name).await.expect("commits");
+        }
         let state = state_of(nodes.engine(ANNA), &keys);
         nodes.kill(ANNA).await;
         nodes.kill(BERTA).await;
 
         let engine = nodes.stores_of_stopped(CLARA).await;
         let file = begin_install(&engine, state).await;
-        put(&engine, &keys.applied(), &file.applied().to_bytes());
+        if has_new_position {
+            put(&engine, &keys.applied(), &file.applied().to_bytes());
+        }
         let replica = StoredReplica::read(&engine, GroupId::SYSTEM).await.expect("reads").expect("is there");
         let taken = StoredReplica::take_over(&engine, GroupId::SYSTEM, CLARA, replica.end, replica.term + 1).await;
         taken.expect("takes over");
@@ -241,6 +255,45 @@ fn a_replica_whose_install_was_interrupted_can_take_over() {
 
         nodes.run(CLARA).await;
         create_user(nodes.leader_among(&[CLARA]).await, "after").await.expect("commits with Clara alone");
-        assert_eq!(nodes.users(CLARA), BTreeSet::from(["early", "late", "after"].map(str::to_owned)));
+        assert_eq!(nodes.users(CLARA), BTreeSet::from(["early", "late", "later", "last", "after"].map(str::to_owned)));
+    });
+}
+
+#[test]
+fn a_start_removes_the_staged_files_of_a_group_that_it_does_not_open() {
+    simulate(1, async || {
+        let mut nodes = Nodes::start(NetworkOptions::default()).await;
+        nodes.kill(CLARA).await;
+        let engine = nodes.stores_of_stopped(CLARA).await;
+        let files = SnapshotFiles::from_engine(&engine);
+        for name in ["group-7.snapshot", "group-7.table-0000000000000001-0.sst", "group-8.snapshot", "group-8.install"]
+        {
+            files.fs.open(&files.directory.join(name), OpenMode::CreateNew).expect("creates");
+        }
+        files.fs.sync_directory(&files.directory).expect("syncs");
+        engine.close().await.expect("closes");
+        drop((engine, files));
+
+        nodes.run(CLARA).await;
+        let files = SnapshotFiles::from_engine(nodes.engine(CLARA));
+        assert_eq!(files.groups().expect("lists"), BTreeSet::from([GroupId(8)]), "only an install needs its files");
+    });
+}
+
+#[test]
+fn a_staged_file_with_an_unreadable_sector_counts_as_damage() {
+    simulate(1, async || {
+        let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+        let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
+        let options = EngineOptions::new(PathBuf::from("/drive"));
+        let engine =
+            StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+        let keys = GroupKeys::system();
+        put(&engine, &keys.applied(), &AppliedRecord::default().to_bytes());
+        let file = begin_install(&engine, state_of(&engine, &keys)).await;
+        fs.fail_reads_from(file.path(), Some(20));
+        let files = SnapshotFiles::from_engine(&engine);
+        snapshot_install::resume(engine.metadata_store(), &Arc::new(keys), &files).await.expect_err("cannot read");
+        assert!(engine.disk().poison().damage().is_some());
     });
 }

@@ -11,7 +11,7 @@
 //! end    = number of pairs u64, with those in tables: without it the file is torn
 //! ```
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -143,6 +143,15 @@ impl SnapshotFiles {
         self.remove_with_prefix(&format!("group-{}.", group.0))
     }
 
+    /// Returns the groups that have any file.
+    pub fn groups(&self) -> Result<BTreeSet<GroupId>> {
+        let group_of = |path: &PathBuf| {
+            let (number, _) = path.file_name()?.to_str()?.strip_prefix("group-")?.split_once('.')?;
+            number.parse().ok().map(GroupId)
+        };
+        Ok(self.list_with_prefix("group-")?.iter().filter_map(group_of).collect())
+    }
+
     pub(super) fn table_path(&self, group: GroupId, table: &StagedTable) -> PathBuf {
         self.directory.join(format!("{}{}.sst", table_prefix(group, Some(table.transfer)), table.number))
     }
@@ -156,6 +165,12 @@ impl SnapshotFiles {
     pub fn staged_bytes(&self, group: GroupId) -> Result<u64> {
         let paths = self.list_with_prefix(&table_prefix(group, None))?.into_iter().chain([self.staging_path(group)]);
         Ok(paths.filter_map(|path| self.fs.open(&path, OpenMode::Read).and_then(|file| file.bytes()).ok()).sum())
+    }
+
+    /// Returns the position of the staged snapshot of a group. It reads only the header.
+    pub fn staged_position(&self, group: GroupId) -> Result<AppliedRecord> {
+        let (_, applied) = Blocks::open(&*self.fs, &self.staging_path(group))?.header()?;
+        Ok(applied)
     }
 
     fn remove_with_prefix(&self, prefix: &str) -> Result<()> {
@@ -181,11 +196,7 @@ impl SnapshotFiles {
     /// that the database verifies at each read.
     pub fn open(&self, path: &Path) -> Result<SnapshotFile> {
         let mut blocks = Blocks::open(&*self.fs, path)?;
-        let (kind, header) = blocks.next_block()?;
-        if kind != BlockKind::Header {
-            return Err(Error::corrupt("read snapshot: no header"));
-        }
-        let (group, applied) = decode_header(&header)?;
+        let (group, applied) = blocks.header()?;
         let mut pairs = 0_u64;
         let mut range = None;
         let mut tables = Vec::new();
@@ -462,6 +473,14 @@ impl Blocks {
             return Err(Error::corrupt("read snapshot: not a snapshot file"));
         }
         Ok(Self { file, offset: MAGIC.len() as u64 })
+    }
+
+    /// Reads the first block.
+    fn header(&mut self) -> Result<(GroupId, AppliedRecord)> {
+        match self.next_block()? {
+            (BlockKind::Header, header) => decode_header(&header),
+            _ => Err(Error::corrupt("read snapshot: no header")),
+        }
     }
 
     fn next_block(&mut self) -> Result<(BlockKind, Bytes)> {

@@ -15,6 +15,7 @@ use onggi_tasks::spawn_blocking;
 use onggi_types::error::{self as engine, Context};
 use onggi_types::format::Record;
 
+use super::format::AppliedRecord;
 use super::group_keys::GroupKeys;
 use super::snapshot_file::{BlockKind, SnapshotFile, SnapshotFiles, for_each_pair};
 use crate::error::{Error, ErrorKind, Result};
@@ -50,8 +51,12 @@ pub async fn resume(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &Snapsh
         if !has_intent(&install.files, install.keys.group())? {
             return Ok(false);
         }
-        let file = install.files.open(&install.files.staging_path(install.keys.group()));
-        file.and_then(|file| install.replace(&file)).map_err(|error| install.failed(error))?;
+        // A read-only database would keep all rows in memory, and could not flush them.
+        if install.store.is_degraded() {
+            let context = "the disk is too full to complete the install of a snapshot";
+            return Err(engine::Error::new(engine::ErrorKind::Full, context));
+        }
+        install.open_staged().and_then(|file| install.replace(&file)).map_err(|error| install.failed(error))?;
         Ok(true)
     })
     .await?;
@@ -69,6 +74,23 @@ pub fn unfinished_bytes(files: &SnapshotFiles, group: GroupId) -> engine::Result
     }
     // The install may have ended just now. Any other error is left to `resume`.
     Ok(Some(files.staged_bytes(group).unwrap_or(0)))
+}
+
+/// Returns the position that a group will have when its running or interrupted install is complete. Returns `None` also
+/// if the file cannot be read, which is left to `resume`. Blocks.
+pub fn unfinished_position(files: &SnapshotFiles, group: GroupId) -> engine::Result<Option<AppliedRecord>> {
+    Ok(if has_intent(files, group)? { files.staged_position(group).ok() } else { None })
+}
+
+/// Removes the files that interrupted transfers have left, also of groups that this disk never opens again. No transfer
+/// may be running. Blocks.
+pub fn remove_abandoned(files: &SnapshotFiles) -> engine::Result<()> {
+    for group in files.groups()? {
+        if !has_intent(files, group)? {
+            files.remove_all(group)?;
+        }
+    }
+    Ok(())
 }
 
 async fn finish(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &SnapshotFiles) -> Result<()> {
@@ -105,6 +127,16 @@ impl Install {
         fs.sync_directory(&self.files.directory).context("end install")?;
         self.files.remove_tables(self.keys.group(), None)?;
         ignore_not_found(fs.remove(&self.files.staging_path(self.keys.group())))
+    }
+
+    /// Reads the whole staging file. A sector that cannot be read counts as damage, as it does in the database.
+    fn open_staged(&self) -> engine::Result<SnapshotFile> {
+        self.files.open(&self.files.staging_path(self.keys.group())).map_err(|mut error| {
+            if error.kind == engine::ErrorKind::DiskFailed {
+                error.kind = engine::ErrorKind::Corrupt;
+            }
+            error
+        })
     }
 
     /// Replaces the state, with one batch per block, and then table by table. The state is incomplete until the end,

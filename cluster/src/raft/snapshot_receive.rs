@@ -74,7 +74,8 @@ enum Slot {
     /// The staging file is being created.
     Opening,
     Receiving(Receiving),
-    Installing,
+    /// The bytes that the install may write, once they are known.
+    Installing(u64),
 }
 
 #[derive(Clone)]
@@ -249,17 +250,18 @@ impl SnapshotReceiver {
                     format!("snapshot of group {}: it is incomplete after {} bytes", group.0, receiving.next_offset);
                 return Err(Error::new(ErrorKind::Conflict, context));
             }
-            slots.by_group.insert(group, Slot::Installing);
+            slots.by_group.insert(group, Slot::Installing(0));
             receiving
         };
         let received = Received { receiver: self.clone(), group, vote: receiving.vote };
-        let table_bytes = match &receiving.tables {
+        let staged_bytes = match &receiving.tables {
             Some(tables) => tables.lock().await.staged_bytes().map_err(Error::from),
-            None => Ok(0),
+            None => Ok(receiving.bytes),
         };
+        let needed_bytes = staged_bytes.map(|bytes| self.slots.lock().add_install(group, bytes));
         let files = self.files.clone();
         let check = move || {
-            let verified = table_bytes.and_then(|table_bytes| verify(&files, group, &receiving, table_bytes));
+            let verified = needed_bytes.and_then(|bytes| verify(&files, group, &receiving, bytes));
             if verified.is_err() {
                 // Frees its space, as `abandon` does.
                 let _ = receiving.file.truncate(0);
@@ -326,11 +328,11 @@ async fn stage_in_background(tables: Arc<AsyncMutex<TableStaging>>, offset: u64,
 }
 
 /// Returns the file of a complete transfer, if it can be installed. Blocks.
-fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving, table_bytes: u64) -> Result<SnapshotFile> {
+fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving, needed_bytes: u64) -> Result<SnapshotFile> {
     receiving.file.sync_data().map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
     let file = files.open(&files.staging_path(group))?;
     // The disk may have filled up during a long transfer, and an install cannot be undone.
-    files.health.check_space(receiving.file.bytes().map_err(receive_error)? + table_bytes)?;
+    files.health.check_space(needed_bytes)?;
     Ok(file)
 }
 
@@ -343,10 +345,10 @@ impl Slots {
     fn admit(&mut self, group: GroupId) -> Result<()> {
         self.by_group.retain(|_, slot| match slot {
             Slot::Receiving(receiving) => receiving.last_block_at.elapsed() < IDLE_MAX,
-            Slot::Opening | Slot::Installing => true,
+            Slot::Opening | Slot::Installing(_) => true,
         });
         match self.by_group.get(&group) {
-            Some(Slot::Opening | Slot::Installing) => {
+            Some(Slot::Opening | Slot::Installing(_)) => {
                 let context =
                     format!("receive snapshot: another snapshot of group {} is being prepared or installed", group.0);
                 Err(Error::new(ErrorKind::Unavailable, context))
@@ -357,6 +359,12 @@ impl Slots {
             }
             Some(Slot::Receiving(_)) | None => Ok(()),
         }
+    }
+
+    /// Notes the size of an install, and returns that of all installs, because they draw on the same free space.
+    fn add_install(&mut self, group: GroupId, bytes: u64) -> u64 {
+        self.by_group.insert(group, Slot::Installing(bytes));
+        self.by_group.values().map(|slot| if let Slot::Installing(bytes) = slot { *bytes } else { 0 }).sum()
     }
 
     fn transfer(&mut self, from: NodeId, group: GroupId, transfer: u64) -> Result<&mut Receiving> {

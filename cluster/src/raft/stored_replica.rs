@@ -16,6 +16,9 @@ use tokio::sync::oneshot;
 use super::format::{self, AppliedRecord, LogIdRecord, VoteRecord};
 use super::log::end_of_log;
 use super::promise::VoteRestriction;
+use super::snapshot_file::SnapshotFiles;
+use super::snapshot_install;
+use crate::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::command::Command;
@@ -53,8 +56,7 @@ pub enum TakeOver {
 impl StoredReplica {
     /// Returns `None` if the disk has nothing of the group, or nothing but a vote.
     pub async fn read(engine: &StorageEngine, group: GroupId) -> Result<Option<Self>> {
-        let applied = engine.metadata_store().get(&GroupSpace(group).applied()).await?;
-        let applied = applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+        let applied = applied(engine, group).await?;
         let log = engine.log_store();
         let log_end = end_of_log(log, group).await?;
         let Some(end) = log_end.max(applied.last_applied) else { return Ok(None) };
@@ -78,8 +80,7 @@ impl StoredReplica {
 
     /// Returns the last entry that the replica knows to be committed.
     pub async fn committed(engine: &StorageEngine, group: GroupId) -> Result<Option<LogPosition>> {
-        let applied = engine.metadata_store().get(&GroupSpace(group).applied()).await?;
-        let applied = applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+        let applied = applied(engine, group).await?;
         let saved = engine.log_store().state(group.0)?.committed;
         let saved = saved.map(|bytes| LogIdRecord::from_bytes(&bytes)).transpose()?.map(|record| record.0);
         Ok(applied.last_applied.max(saved).as_ref().map(position))
@@ -178,6 +179,17 @@ impl StoredReplica {
 pub fn lost_log(group: GroupId, node: NodeId, term: u64, end: LogPosition) -> LostLog {
     let vote = Vote { leader_id: LeaderId { term: term + 1, node_id: node.0 }, committed: false };
     LostLog { group: group.0, vote: VoteRecord(vote).to_bytes(), promised: LogIdRecord(log_id(end)).to_bytes() }
+}
+
+/// Returns the applied position that the group has when it opens, which completes an interrupted install.
+async fn applied(engine: &StorageEngine, group: GroupId) -> Result<AppliedRecord> {
+    let files = SnapshotFiles::from_engine(engine);
+    let read = move || Ok(snapshot_install::unfinished_position(&files, group)?);
+    if let Some(staged) = blocking::run("look for an install", read).await? {
+        return Ok(staged);
+    }
+    let stored = engine.metadata_store().get(&GroupSpace(group).applied()).await?;
+    Ok(stored.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default())
 }
 
 fn following(log_id: LogId) -> LogId {

@@ -11,7 +11,7 @@ use onggi_storage_engine::{EngineOptions, StorageEngine};
 use onggi_types::format::{Level, Record};
 
 use super::format::AppliedRecord;
-use super::group_keys::GroupKeys;
+use super::group_keys::{GroupKeys, OwnersRange};
 use super::options::{LeaderId, Vote};
 use super::snapshot::GroupState;
 use super::snapshot_file::{SnapshotEncoder, SnapshotFiles};
@@ -24,6 +24,7 @@ use crate::error::ErrorKind;
 use crate::id::{BlobId, GroupId, OwnerKey};
 use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::key::{GroupSpace, OwnerSpace, SystemSpace};
+use crate::metadata::membership::RangeRecord;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::Method;
 use crate::testing::TestEngine;
@@ -189,6 +190,57 @@ async fn a_stream_is_refused_unless_compactions_can_rewrite_its_tables() {
         assert_eq!(error.map(|error| error.kind()), Some(ErrorKind::Full));
         assert_eq!(files.staged_bytes(GROUP).expect("lists"), 0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_installs_do_not_count_on_the_same_free_space() {
+    let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+    let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
+    let options = EngineOptions::new("/drive".into());
+    let reserve_bytes = options.reserve.store_bytes;
+    let engine = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+    let files = SnapshotFiles::from_engine(&engine);
+    let receiver = Arc::new(SnapshotReceiver::new(files, Arc::new(RepairRate::fixed(1 << 40))));
+    let vote = Vote { leader_id: LeaderId { term: 1, node_id: ANNA.0 }, committed: true };
+    fill(&engine);
+    let mut transfers = Vec::new();
+    for group in [GROUP, GroupId(2)] {
+        // Both groups have all owners, and so the same size of 2.5 MiB.
+        let all = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
+        let keys = GroupKeys::new(group, OwnersRange { initial: Some(all), mapped: Some(all), floor: 0 });
+        put(&engine, &keys.applied(), &AppliedRecord::default().to_bytes());
+        let mut encoder = encoder(&engine, Arc::new(keys));
+        let file: Vec<u8> = std::iter::from_fn(|| encoder.next_piece().expect("reads")).flatten().collect();
+        let transfer = receiver.begin(ANNA, group, vote, Form::File, file.len() as u64).await.expect("begins");
+        receiver.block(ANNA, group, transfer, 0, file.into()).await.expect("is taken");
+        transfers.push(transfer);
+    }
+
+    fs.set_capacity(fs.used_bytes() + reserve_bytes + (4 << 20));
+    let _installing = receiver.end(ANNA, GROUP, transfers[0]).await.expect("fits");
+    let second = receiver.end(ANNA, GroupId(2), transfers[1]).await;
+    assert_eq!(second.err().map(|error| error.kind()), Some(ErrorKind::Full));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_install_waits_while_the_database_is_read_only() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let pieces = fill(&directories[0].open().await);
+    let target = directories[1].open().await;
+    stage_and_begin_install(&SnapshotFiles::from_engine(&target), &pieces);
+
+    let killed = directories[1].killed();
+    let mut options = EngineOptions::new(killed.path().to_owned());
+    options.rocks.journal_bytes = 1 << 20;
+    options.rocks.writable_free_bytes = u64::MAX;
+    let full = StorageEngine::open(options, Environment::real()).await.expect("opens");
+    let store = full.metadata_store();
+    assert!(store.is_degraded());
+    let files = SnapshotFiles::from_engine(&full);
+    let refused = snapshot_install::resume(store, &group_keys(), &files).await.expect_err("cannot flush");
+    assert_eq!(refused.kind(), ErrorKind::Full);
+    assert_eq!(store.get(&group_keys().applied()).await.expect("reads"), None, "rows were written to memory");
+    assert!(snapshot_install::has_intent(&files, GROUP).expect("looks"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
