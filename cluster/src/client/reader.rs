@@ -16,7 +16,7 @@ use crate::client::read_index_calls::ReadIndexCalls;
 use crate::client::remote_view::RemoteView;
 use crate::client::routing::Routing;
 use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
-use crate::client::{Route, SystemReplica};
+use crate::client::{MetadataClient, Route, SystemReplica};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::membership::{NodeRecord, NodeState};
@@ -331,7 +331,8 @@ impl Reader {
             return Err(Error::new(ErrorKind::NotLeader, format!("group {} has no leader yet", id.0)));
         };
         // Boxed, so that it does not enlarge the future of every read.
-        let index = Box::pin(self.read_index_calls.read_index(id, self.ask_for_read_index(leader, id))).await?;
+        let index = Box::pin(self.read_index_calls.read_index(id, self.ask_for_read_index(leader, id))).await;
+        let index = index.inspect_err(|_| group.note_failed_read_index())?;
         if group.uses_feed() && group.applied_index() < Some(index) {
             self.routing.system.note_awaited(index);
         }
@@ -347,5 +348,19 @@ impl Reader {
             Error::caused_by(ErrorKind::Unavailable, format!("ask disk {} for a read index", leader.0), error)
         })?;
         Ok(ReadIndexAnswer::from_bytes(&answer)?.index)
+    }
+}
+
+impl MetadataClient {
+    /// Makes one attempt at a linearizable read of the system group on `node`, or on a voter if `node` is down or slow.
+    /// This works even if this node cannot reach the leader.
+    pub(crate) async fn read_system_on<T, Q>(&self, node: NodeId, query: Q) -> Result<T>
+    where
+        T: Send + 'static,
+        Q: FnOnce(&dyn MetadataView) -> Result<T> + Send + 'static,
+    {
+        let routing = self.inner.reader.routing.with_leader_hint(GroupId::SYSTEM, node);
+        let view = RemoteView::open(&routing, GroupId::SYSTEM, None, 0).await?;
+        on_thread_of(None, move || query(&view)).await
     }
 }

@@ -119,6 +119,11 @@ impl Routing {
         };
     }
 
+    /// Returns a routing that tries `node` first for the group, and does not share what it learns about leaders.
+    pub fn with_leader_hint(&self, group: GroupId, node: NodeId) -> Self {
+        Self { leader_hints: Arc::new(Mutex::new(HashMap::from([(group, node)]))), ..self.clone() }
+    }
+
     /// Returns whether a majority of the group's voters is up. If not, the group can commit nothing at present.
     pub fn reaches_majority(&self, group: GroupId) -> bool {
         let placement = self.placement.current();

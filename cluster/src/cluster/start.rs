@@ -3,6 +3,7 @@
 //! majority of the others. Background work begins last. A waiting node already reports its status, and which nodes it
 //! waits for.
 
+mod addresses;
 pub(crate) mod background;
 mod tier_context;
 
@@ -19,6 +20,7 @@ use crate::client::{MetadataClient, ProposalAdmission, Route, Routing, SystemRep
 use crate::clock::{ClockSync, ClusterClock};
 use crate::cluster::Cluster;
 use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
+use crate::cluster::start::addresses::refresh_during_start;
 use crate::cluster::start::background::CurrentGroupStates;
 use crate::data::encryption::Encryption;
 use crate::data::{
@@ -39,7 +41,7 @@ use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{membership, volume};
 use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
-use crate::placement::mover::{GoneNodes, LocalGroups, read_placement};
+use crate::placement::mover::{GoneNodes, LocalGroups, read_placement, replace_addresses};
 use crate::placement::{LoadReporter, NodeComponents, SystemFeed, load_partition_map};
 use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups};
 use crate::recovery::positions_handler;
@@ -125,6 +127,7 @@ impl OpenMember {
             biased;
             lost = wait_for_lost_log(&cluster) => Err(Error::new(ErrorKind::Conflict, lost)),
             placed = unless_level_too_new(&level, starting.wait_until_ready()) => placed,
+            never = refresh_during_start(&starting.parts, &starting.addresses) => match never {},
         }?;
         // Nothing is served or deleted before the other hosts were asked for the time.
         starting.clock.update().await;
@@ -186,7 +189,10 @@ impl StartingCluster {
     }
 
     async fn open_current_groups(&self, local_groups: &mut LocalGroups) -> Result<()> {
-        self.publisher.publish(self.announce_and_get_placement().await?);
+        let placement = self.announce_and_get_placement().await?;
+        // The placement may have been read on another disk, while the next read needs the leader's address.
+        replace_addresses(&self.addresses, &placement);
+        self.publisher.publish(placement);
         // The majority may have been lost again.
         while let Err(error) = local_groups.reconcile().await {
             if error.kind() != ErrorKind::Unavailable {

@@ -59,6 +59,16 @@ impl AddressBook {
         self.publish(&sources);
     }
 
+    /// Like `replace`, but keeps the nodes that `entries` lacks.
+    pub fn update(&self, entries: BTreeMap<NodeId, PeerEntry>) {
+        let mut sources = self.sources.lock();
+        sources.announced.retain(|node, announced| {
+            entries.get(node).is_none_or(|entry| entry.address == announced.recorded_address)
+        });
+        sources.recorded.extend(entries);
+        self.publish(&sources);
+    }
+
     /// Sets the address that the node itself has announced. Unknown nodes are ignored.
     pub fn announce(&self, node: NodeId, address: &str) {
         let mut sources = self.sources.lock();
@@ -124,6 +134,19 @@ mod tests {
         assert_eq!(address(), "newest:1");
         book.replace(entries("old:1"));
         assert_eq!(address(), "old:1", "nothing is remembered");
+    }
+
+    #[test]
+    fn an_update_keeps_other_nodes_and_an_announcement_that_is_newer_than_the_record() {
+        let book = AddressBook::new(entries("old:1"));
+        let address = || book.get(NodeId(2)).expect("is a member").address;
+        book.announce(NodeId(2), "new:1");
+        book.update(BTreeMap::from([(NodeId(3), PeerEntry { address: "other:1".to_owned(), disk: [3; 16] })]));
+        book.update(entries("old:1"));
+        assert_eq!(book.nodes(), [NodeId(2), NodeId(3)]);
+        assert_eq!(address(), "new:1");
+        book.update(entries("newest:1"));
+        assert_eq!(address(), "newest:1");
     }
 
     #[test]

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
-use crate::peer::{Caller, Class, Handlers, Method, Payload, Peers, Shared, Transport, concatenate};
+use crate::peer::{AddressBook, Caller, Class, Handlers, Method, Payload, Peers, Shared, Transport, concatenate};
 
 /// Time until a call fails if it or its answer was lost, unless its own limit is shorter. A real connection does not
 /// lose single messages, but breaks.
@@ -64,6 +64,10 @@ struct NetworkState {
     answer_bytes: AnswerBytes,
     slow: BTreeSet<NodeId>,
     shares_memory: bool,
+    /// The address books that limit the calls of their nodes.
+    books: BTreeMap<NodeId, AddressBook>,
+    /// A node that is missing here is reached at any address.
+    addresses: BTreeMap<NodeId, String>,
 }
 
 /// Number and bytes of the calls, by caller, called node and method.
@@ -98,6 +102,8 @@ impl Network {
             answer_bytes: AnswerBytes::new(),
             slow: BTreeSet::new(),
             shares_memory: false,
+            books: BTreeMap::new(),
+            addresses: BTreeMap::new(),
         };
         Self { inner: Arc::new(Mutex::new(state)) }
     }
@@ -137,6 +143,16 @@ impl Network {
     /// Lets the nodes read what the others share, like the disks of one process. Cuts still affect only messages.
     pub fn share_memory(&self) {
         self.inner.lock().shares_memory = true;
+    }
+
+    /// Makes `node` behave like a `Mesh`: it admits only the nodes in `book`, and calls them at the addresses there.
+    pub fn use_address_book(&self, node: NodeId, book: AddressBook) {
+        self.inner.lock().books.insert(node, book);
+    }
+
+    /// Makes `node` unreachable for nodes whose address book has another address.
+    pub fn set_address(&self, node: NodeId, address: String) {
+        self.inner.lock().addresses.insert(node, address);
     }
 
     pub fn heal_all(&self) {
@@ -180,6 +196,13 @@ impl Network {
 impl NetworkState {
     fn stop_count(&self, node: NodeId) -> u64 {
         self.stop_counts.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Returns whether the address books allow a call.
+    fn can_connect(&self, from: NodeId, to: NodeId) -> bool {
+        let is_current = |dialed: &String| self.addresses.get(&to).is_none_or(|address| address == dialed);
+        let has_address = |book: &AddressBook| book.get(to).is_some_and(|entry| is_current(&entry.address));
+        self.books.get(&from).is_none_or(has_address) && self.books.get(&to).is_none_or(|book| book.get(from).is_some())
     }
 
     fn end(&mut self, node: NodeId) {
@@ -242,6 +265,9 @@ impl MemoryPeers {
         let context = || format!("{method:?} to node {}", to.0);
         let mut inner = self.network.inner.lock();
         let (caller, callee) = self.ends_of_call(&inner, to, method)?;
+        if !inner.can_connect(from, to) {
+            return Err(Error::new(ErrorKind::Unavailable, format!("{}: an address book is outdated", context())));
+        }
         let payload = concatenate(payload);
         inner.record_call(from, to, method, payload.len());
         let delivery = inner.delivery(from, to);
@@ -314,7 +340,7 @@ impl Transport for MemoryPeers {
     fn is_up(&self, node: NodeId) -> bool {
         let inner = self.network.inner.lock();
         let cut = inner.cut.contains_key(&(self.node, node)) || inner.cut.contains_key(&(node, self.node));
-        inner.up.contains_key(&node) && !cut
+        inner.up.contains_key(&node) && !cut && inner.can_connect(self.node, node)
     }
 
     fn is_slow(&self, node: NodeId) -> bool {

@@ -149,8 +149,7 @@ impl PlacementUpdater {
 
     fn publish(&self, placement: Option<Arc<Placement>>) {
         let Some(placement) = placement else { return };
-        self.addresses.set_removed(removed(&placement));
-        self.addresses.replace(addresses(&placement));
+        replace_addresses(&self.addresses, &placement);
         self.publisher.publish(placement);
     }
 }
@@ -190,6 +189,12 @@ impl PlacementReader {
 pub async fn read_placement(system: &Group) -> Result<Option<Placement>> {
     let view = system.local_view()?;
     blocking::run("read placement", move || Placement::read(&view)).await
+}
+
+/// Makes the address book agree with `placement`.
+pub(crate) fn replace_addresses(book: &AddressBook, placement: &Placement) {
+    book.set_removed(removed(placement));
+    book.replace(addresses(placement));
 }
 
 fn removed(placement: &Placement) -> BTreeSet<NodeId> {

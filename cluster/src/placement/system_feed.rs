@@ -32,7 +32,7 @@ const RETRY_STEP: Duration = Duration::from_millis(50);
 const CALL_LIMIT: Duration = Duration::from_secs(1);
 /// A feeder is chosen again after this time, so that the tree follows the machines that come and go.
 const FEEDER_KEPT_FOR: Duration = Duration::from_secs(10);
-/// How long a read waits for a feeder in the tree, before a voter is asked instead.
+/// How long a read waits for news from a feeder, before a voter is asked instead.
 const LATE_AFTER: Duration = Duration::from_millis(300);
 
 #[derive(Clone)]
@@ -147,11 +147,20 @@ impl SystemFeed {
             self.system.wait_until_read_waits().await;
             sleep(LATE_AFTER).await;
         };
+        // The feeder may follow a leader that has lost its majority. A replica that is catching up keeps its call, which
+        // may be slow because the answer is large.
+        let leaderless = async {
+            own.wait_for_failed_read_index().await;
+            sleep(LATE_AFTER).await;
+        };
         let answer = tokio::select! {
             biased;
             answer = self.peers.call(feeder.node, Method::SYSTEM_FEED, request, FEED_WAIT + CALL_LIMIT) => answer?,
             () = late, if feeder.is_preferred => {
                 return Err(Error::new(ErrorKind::Unavailable, "a read waits for an entry that has not come"));
+            }
+            () = leaderless, if own.is_up_to_date() => {
+                return Err(Error::new(ErrorKind::Unavailable, "the leader gives no read index, and no other is known"));
             }
         };
         let answer = FeedAnswer::from_bytes(&answer)?;

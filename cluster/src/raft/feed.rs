@@ -15,6 +15,7 @@ use openraft::RaftLogReader;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -79,6 +80,7 @@ pub(super) struct FeedState {
     is_on: AtomicBool,
     /// When this replica last had all entries of its feeder.
     fed_at: Mutex<Option<Instant>>,
+    read_index_failed: Notify,
     /// When each member of the cluster last asked this leader to make it a learner.
     learner_requests: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -137,6 +139,24 @@ impl Group {
         let is_member = self.election_timer.has_heard_within(self.options.election_max * 2)
             && (self.is_voter() || !self.lags_behind_leader());
         (is_member || self.is_leader() || self.is_fed()) && self.takes_entries() && !self.gate.is_installing()
+    }
+
+    /// Returns the leader if this replica hears it, and has applied an entry of its term and all that it has reported as
+    /// committed.
+    pub fn leader_if_caught_up(&self) -> Option<NodeId> {
+        let term = self.metrics.borrow_watched().current_term;
+        let has_entry_of_term = self.last_applied().is_some_and(|applied| applied.leader_id.term == term);
+        if has_entry_of_term && self.hears_leader() && !self.lags_behind_leader() { self.leader_hint() } else { None }
+    }
+
+    /// Notes that the leader that this replica follows has given a read no read index.
+    pub fn note_failed_read_index(&self) {
+        self.feed.read_index_failed.notify_waiters();
+    }
+
+    /// Waits for the next call of `note_failed_read_index`.
+    pub async fn wait_for_failed_read_index(&self) {
+        self.feed.read_index_failed.notified().await;
     }
 
     /// Whether this replica has not applied the entries that it had confirmed before its database was replaced.
@@ -232,6 +252,11 @@ impl Group {
         if request.vote.leader_id.node_id == self.node.0 {
             return Err(Error::new(ErrorKind::Unavailable, self.context("the feeder follows this disk: feed")));
         }
+        // A leader without a majority keeps sending heartbeats, so its followers count themselves as up to date.
+        let is_deposed = self.last_applied().is_some_and(|applied| request.vote.leader_id < applied.leader_id);
+        if is_deposed && request.entries.is_empty() {
+            return Err(Error::new(ErrorKind::Unavailable, self.context("the feeder follows a former leader: feed")));
+        }
         let sent = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         self.check_history(&request.vote, sent)?;
         // An empty append would only make a voter refuse candidates for a while.
@@ -323,6 +348,28 @@ mod tests {
                 assert_eq!(clara.status().last_log_index, committed);
             };
             let (_outcome, ()) = tokio::join!(entry, fed);
+        });
+    }
+
+    #[test]
+    fn a_feeder_that_follows_a_deposed_leader_does_not_keep_a_replica_up_to_date() {
+        simulate(3, async || {
+            let nodes = Nodes::start(NetworkOptions::default()).await;
+            nodes.make_voters(&[ANNA, BERTA]).await;
+            let anna = nodes.system(ANNA);
+            let berta = nodes.system(BERTA);
+            let clara = nodes.system(CLARA);
+            create_user(anna, "early").await.expect("commits");
+            nodes.until_all_have(&[ANNA, BERTA], &["early".to_owned()].into()).await;
+            let request = FeedRequest { applied_next: u64::MAX, may_wait: false };
+            let outdated = berta.answer_feed(&request).await.expect("feeds");
+
+            let old_term = anna.status().term;
+            anna.transfer_leader(BERTA, FED_FOR).await.expect("hands over");
+            let has_new_entry = || berta.applied_position().is_some_and(|(term, _)| term > old_term);
+            nodes.until("Berta has applied an entry of her term", |_| has_new_entry()).await;
+            assert_eq!(feed(berta, clara).await.expect("feeds"), FeedOutcome::CaughtUp);
+            assert_eq!(clara.accept_feed(outdated).await.expect_err("is refused").kind(), ErrorKind::Unavailable);
         });
     }
 

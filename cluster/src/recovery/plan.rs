@@ -1,8 +1,8 @@
 //! Decides which replica takes over in each group that has lost its majority (docs/internals/consensus.md). The
 //! functions do no I/O.
 //!
-//! A group is not changed if its remaining replicas are a majority. The replica that takes over has every entry that
-//! any remaining replica has applied.
+//! A group is not changed if its remaining voters are a majority. The replica that takes over has every entry that
+//! any remaining voter has applied. In the system group, that holds for the replicas without a vote too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::report::{DiskReport, PlacedGroup, PlacedVolume, ReplicaReport};
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::metadata::membership::groups::VoterSets;
 use crate::raft::LogPosition;
 
@@ -18,7 +18,7 @@ use crate::raft::LogPosition;
 pub struct Plan {
     pub cluster: String,
     pub takeovers: Vec<Takeover>,
-    /// Groups without any remaining voter, which cannot be recovered.
+    /// Groups without a replica that could take over, which cannot be recovered.
     pub without_replica: Vec<PlacedGroup>,
     /// Groups whose remaining voters are a majority.
     pub untouched: Vec<u32>,
@@ -58,7 +58,22 @@ pub enum PlanRefusal {
     Unheard { node: u64, group: u32 },
 }
 
+/// Plans an operator's recovery. The longest log takes over the system group even without a vote, because every machine
+/// has a replica of that group, and a disk refuses a history that lacks entries which it has applied.
 pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
+    plan_with(reports, lost, |group| group == GroupId::SYSTEM.0)
+}
+
+/// Like `plan`, but only voters take over.
+pub(super) fn plan_among_voters(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
+    plan_with(reports, lost, |_| false)
+}
+
+fn plan_with(
+    reports: &[DiskReport],
+    lost: &BTreeSet<u64>,
+    takes_any_replica: fn(u32) -> bool,
+) -> Result<Plan, PlanRefusal> {
     let reported = validate_reports(reports, lost)?;
     let placed = placed(reports);
     let groups: BTreeSet<u32> =
@@ -74,8 +89,14 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
         let replicas = reports.iter().filter_map(|report| Some((report.node, report.replica(group)?)));
         let terms = replicas.clone().map(|(_, replica)| replica.term);
         let term = terms.max().unwrap_or(0) + 1;
-        let best =
+        let best_voter =
             replicas.clone().filter(|(node, replica)| is_voter(*node, replica)).max_by_key(|(_, replica)| replica.end);
+        let is_untouched = best_voter.is_some_and(|(_, replica)| has_majority(replica, &reported));
+        let best = if takes_any_replica(group) && !is_untouched {
+            replicas.clone().max_by_key(|(node, replica)| (replica.end, is_voter(*node, replica)))
+        } else {
+            best_voter
+        };
         let voters = match best {
             Some((_, replica)) => replica.voters.iter().flatten().copied().collect(),
             None => {
@@ -88,7 +109,7 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
             return Err(PlanRefusal::Unheard { node: *node, group });
         }
         match best {
-            Some((_, replica)) if has_majority(replica, &reported) => plan.untouched.push(group),
+            Some(_) if is_untouched => plan.untouched.push(group),
             Some((node, replica)) => plan.takeovers.push(Takeover {
                 group,
                 node,
@@ -103,10 +124,10 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
     Ok(plan)
 }
 
-/// Like `plan`, but keeps only the takeovers that lose no committed entry. That is the case if at least half of the
+/// Like `plan_among_voters`, but keeps only the takeovers that lose no committed entry. That is the case if at least half of the
 /// voters are left, because every majority included one of them.
 pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
-    let mut plan = plan(reports, lost)?;
+    let mut plan = plan_among_voters(reports, lost)?;
     plan.takeovers.retain(|takeover| {
         let replicas = reports.iter().filter_map(|report| Some((report.node, report.replica(takeover.group)?)));
         let remaining: BTreeMap<u64, &ReplicaReport> = replicas.filter(|(_, replica)| !replica.is_behind).collect();

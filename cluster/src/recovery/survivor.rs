@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use onggi_storage_engine::StorageEngine;
 use thiserror::Error;
 
-use super::plan::{Plan, PlanRefusal, plan, plan_without_loss};
+use super::plan::{Plan, PlanRefusal, plan_among_voters, plan_without_loss};
 use super::report::{DiskReport, ReplicaReport};
 use crate::client::placement::Placement;
 use crate::error::Result;
@@ -89,7 +89,7 @@ impl Survival {
         let placed = reports.iter().flat_map(|report| &report.placed).map(|group| &group.voters);
         let named = voters.chain(placed).flatten().chain(fenced).copied();
         let absent: BTreeSet<u64> = named.filter(|node| !disks.contains(node)).collect();
-        let needed = plan(reports, &absent)?;
+        let needed = plan_among_voters(reports, &absent)?;
         let mut safe = plan_without_loss(reports, &absent)?;
 
         for end in state.acknowledged.iter().flat_map(|fence| &fence.ends) {

@@ -1,5 +1,8 @@
 //! Clusters that use the feed of the system group from five machines on, in simulated time. Each machine has two disks.
-//! Only the first three machines have a weight, so no other one gets a voter.
+//! Unless a test says otherwise, only the first three machines have a weight, so no other one gets a voter.
+
+mod addresses;
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -50,6 +53,8 @@ struct Machines {
     hosts: BTreeMap<u64, ThisHost>,
     disks: BTreeMap<NodeId, (SimulatedDisk, MemoryDatabase)>,
     running: BTreeMap<NodeId, Cluster>,
+    /// The address books with which disks start. The network ignores the books of all other disks.
+    books: BTreeMap<NodeId, AddressBook>,
     options: ClusterOptions,
     users: usize,
 }
@@ -73,6 +78,7 @@ impl Machines {
             hosts: BTreeMap::new(),
             disks: BTreeMap::new(),
             running: BTreeMap::new(),
+            books: BTreeMap::new(),
             options: ClusterOptions {
                 groups: 1,
                 tolerance: Tolerance::One,
@@ -92,12 +98,7 @@ impl Machines {
         for machine in 2..=VOTER_MACHINES {
             machines.add(machine).await;
         }
-        until("the voters are on three machines", async || {
-            let placement = machines.on(FIRST).placement();
-            let hosts: BTreeSet<u64> = placement.voters(GroupId::SYSTEM).iter().copied().map(machine_of).collect();
-            hosts.len() == 3 && !placement.has_moves()
-        })
-        .await;
+        machines.wait_for_voters(3).await;
         for machine in VOTER_MACHINES + 1..=count {
             machines.add(machine).await;
         }
@@ -118,8 +119,12 @@ impl Machines {
     }
 
     async fn add(&mut self, machine: u64) {
+        self.add_with_weight(machine, if machine <= VOTER_MACHINES { 100 } else { 0 }).await;
+    }
+
+    async fn add_with_weight(&mut self, machine: u64, weight: u32) {
         let [first, second] = disks_of(machine);
-        let describe = |disk| NewNode { weight: if machine <= VOTER_MACHINES { 100 } else { 0 }, ..new_node(disk) };
+        let describe = |disk| NewNode { weight, ..new_node(disk) };
         let token = TokenId([machine as u8; 16]);
         self.commit(SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None }).await;
         self.commit(SystemChange::AdmitNode { token, node: describe(first) }).await;
@@ -139,18 +144,22 @@ impl Machines {
         self.running.extend(disks.iter().copied().zip(started));
     }
 
-    async fn start_disk(&self, node: NodeId) -> Cluster {
+    async fn open_engine(&self, node: NodeId) -> StorageEngine {
         let (fs, database) = self.disks[&node].clone();
         let environment = Environment { clock: self.clock.clone(), random: Arc::new(SystemRandom), fs: Arc::new(fs) };
         let mut engine = EngineOptions::new(PathBuf::from("/drive"));
         engine.chunk_store.lanes = 1;
         engine.chunk_store.preallocation_bytes = 64 << 10;
-        let engine = StorageEngine::open_simulated(engine, environment, database).await.unwrap();
+        StorageEngine::open_simulated(engine, environment, database).await.unwrap()
+    }
+
+    async fn start_disk(&self, node: NodeId) -> Cluster {
+        let engine = self.open_engine(node).await;
         let host = self.hosts[&machine_of(node)].clone();
         let network = self.network.clone();
         let network = ClusterNetwork {
             peers: network.peers_in_process(node, disks_of(machine_of(node)).to_vec(), host.liveness().clone()),
-            addresses: AddressBook::new(BTreeMap::new()),
+            addresses: self.books.get(&node).cloned().unwrap_or_else(|| AddressBook::new(BTreeMap::new())),
             serve: Box::new(move |handlers| {
                 network.serve(node, handlers);
                 Ok(())
@@ -178,6 +187,10 @@ impl Machines {
         self.hosts.remove(&machine);
     }
 
+    fn leaders(&self) -> Vec<NodeId> {
+        self.running.keys().copied().filter(|disk| self.own_replica(*disk).is_leader()).collect()
+    }
+
     fn own_replica(&self, disk: NodeId) -> &Group {
         self.on(disk).groups().system()
     }
@@ -186,6 +199,15 @@ impl Machines {
     fn holder_and_other(&self, machine: u64) -> (NodeId, NodeId) {
         let [first, second] = disks_of(machine);
         if self.on(first).system_replica().node() == first { (first, second) } else { (second, first) }
+    }
+
+    async fn wait_for_voters(&self, machines: usize) {
+        until(&format!("the voters are on {machines} machines"), async || {
+            let placement = self.on(FIRST).placement();
+            let hosts: BTreeSet<u64> = placement.voters(GroupId::SYSTEM).iter().copied().map(machine_of).collect();
+            hosts.len() == machines && !placement.has_moves()
+        })
+        .await;
     }
 
     async fn wait_for_learners(&self, count: usize) {
@@ -439,5 +461,33 @@ fn a_machine_whose_feeder_falls_silent_reads_every_change_and_finds_another_feed
         sleep(Duration::from_secs(25)).await;
         assert_eq!(machine_of(machines.feeder_of(last).await), feeder + 1);
         machines.check_all_follow().await;
+    });
+}
+
+#[test]
+fn a_machine_whose_feeder_follows_a_deposed_leader_finds_the_new_leader() {
+    simulate(10, async || {
+        let mut machines = Machines::start(VOTER_MACHINES).await;
+        machines.add_with_weight(4, 100).await;
+        machines.add_with_weight(5, 100).await;
+        machines.add(6).await;
+        machines.wait_for_voters(5).await;
+        machines.wait_for_feed().await;
+        let feeder = machines.feeder_of(6).await;
+        let minority = [machine_of(machines.leaders()[0]), machine_of(feeder)];
+        let majority: Vec<NodeId> = (1..=5).filter(|machine| !minority.contains(machine)).flat_map(disks_of).collect();
+        for disk in minority.into_iter().flat_map(disks_of) {
+            machines.network.isolate(disk, majority.iter().copied());
+        }
+        let new_leader = || machines.leaders().into_iter().find(|leader| majority.contains(leader));
+        until("the majority has a leader", async || new_leader().is_some()).await;
+        let leader = machines.on(new_leader().unwrap());
+        // This lasts until the machine has returned to the tree.
+        for round in 0..8 {
+            let name = format!("user{round}");
+            create_user(leader, &name).await;
+            assert!(user_names(machines.on(disks_of(6)[0])).await.contains(&name));
+            sleep(Duration::from_secs(2)).await;
+        }
     });
 }

@@ -10,6 +10,7 @@ use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::start::StartingCluster;
+use crate::cluster::start::addresses::refresh_without_leader;
 use crate::cluster::{Cluster, ClusterParts};
 use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor, ReplicaMap};
 use crate::error::{Error, ErrorKind, Result};
@@ -100,8 +101,14 @@ impl StartingCluster {
             jobs.spawn_resumable("system feed", self.feed, SystemFeed::run);
             let shared = options.host.placement.clone();
             let updater =
-                PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses, shared);
-            jobs.spawn("placement", updater, PlacementUpdater::run);
+                PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses.clone(), shared);
+            jobs.spawn("placement", (updater, parts.clone(), addresses), |(updater, parts, book), stop| async move {
+                tokio::select! {
+                    biased;
+                    () = updater.run(stop) => {}
+                    never = refresh_without_leader(&parts, &book) => match never {},
+                }
+            });
             let report = LevelReport { node, metadata: metadata.clone(), level };
             jobs.spawn_finite("level report", report, LevelReport::run);
             let kind = KindReport { parts: parts.clone(), kind: disk_kind, engine: self.engine.clone() };

@@ -78,11 +78,12 @@ impl ProcessPeers {
         .boxed()
     }
 
-    /// Returns whether a disk of another process is stopped, or has been cut off for `time`.
+    /// Returns whether a disk of another process is stopped, refuses connections, or has been cut off for `time`.
     fn is_unreachable_for(&self, node: NodeId, time: Duration) -> bool {
         let network = self.remote.network.inner.lock();
         let is_silent = |from, to| network.cut.get(&(from, to)).is_some_and(|at| at.elapsed() >= time);
-        !network.up.contains_key(&node) || is_silent(self.remote.node, node) || is_silent(node, self.remote.node)
+        let is_refused = !network.up.contains_key(&node) || !network.can_connect(self.remote.node, node);
+        is_refused || is_silent(self.remote.node, node) || is_silent(node, self.remote.node)
     }
 }
 

@@ -127,7 +127,7 @@ fn the_new_term_exceeds_a_higher_vote_even_on_a_short_log() {
 }
 
 #[test]
-fn learners_do_not_take_over_and_groups_without_a_replica_are_named() {
+fn learners_do_not_take_over_a_group_of_owners_and_groups_without_a_replica_are_named() {
     let mut one = report("1: 0=1,2,3@7.90 3=2,3,4@2.5");
     let group = |group, voters: [u64; 3]| PlacedGroup { group, voters: voters.into() };
     one.placed = vec![group(0, [1, 2, 3]), group(3, [2, 3, 4]), group(5, [2, 3, 4])];
@@ -141,6 +141,26 @@ fn learners_do_not_take_over_and_groups_without_a_replica_are_named() {
         disk 4 votes in group 3, but has no report and is not named in --lost. It may have the newest data: add its report, or name it in --lost if it is permanently lost
     "#]]
     .assert_eq(&plan_text(&[one], &[2, 3]));
+}
+
+#[test]
+fn the_longest_log_of_the_system_group_takes_over_even_without_a_vote() {
+    let ahead = ["1: 0=1,2,3@7.90", "4: 0=1,2,3@7.95"];
+    let texts = [
+        plan_for_reports(&ahead, &[2, 3]),
+        plan_for_reports(&["1: 0=1,2,3@7.95", "4: 0=1,2,3@7.95"], &[2, 3]),
+        plan_for_reports(&["4: 0=1,2,3@7.95", "5: 0=1,2,3@7.90"], &[1, 2, 3]),
+        plan_for_reports(&["1: 0=1,2,3@7.90", "2: 0=1,2,3@7.90", "4: 0=1,2,3@7.95"], &[3]),
+    ];
+    expect![[r#"
+        0: node 4 behind 7.95 in term 8; lost {2, 3}, others {1}
+        0: node 1 behind 7.95 in term 8; lost {2, 3}, others {}
+        0: node 4 behind 7.95 in term 8; lost {1, 2, 3}, others {}
+        0: untouched
+    "#]]
+    .assert_eq(&texts.concat());
+    let halved = ["1: 0=1,2@7.90", "4: 0=1,2@7.95"].map(report);
+    assert_eq!(plan_without_loss(&halved, &[2].into()).unwrap().takeovers, [], "only an operator may decide that");
 }
 
 #[test]

@@ -1,0 +1,104 @@
+//! A machine finds the leader of the system group although its address book is outdated.
+
+use super::*;
+use crate::peer::PeerEntry;
+
+impl Machines {
+    /// Returns what the address book of a running disk has now.
+    fn addresses(&self) -> BTreeMap<NodeId, PeerEntry> {
+        let placement = self.any().placement();
+        let records = placement.nodes.values();
+        records
+            .map(|record| (record.node, PeerEntry { address: record.peer_address.clone(), disk: record.disk }))
+            .collect()
+    }
+
+    /// Sets the addresses with which a machine starts, and makes the network honour them.
+    fn save_addresses(&mut self, machine: u64, addresses: &BTreeMap<NodeId, PeerEntry>) {
+        for disk in disks_of(machine) {
+            let book = AddressBook::new(addresses.clone());
+            self.network.use_address_book(disk, book.clone());
+            self.books.insert(disk, book);
+        }
+    }
+
+    /// Gives all running disks a new address.
+    async fn move_all(&self, domain: &str) {
+        for disk in self.running.keys().copied() {
+            let peer = format!("node{}.{domain}:9002", disk.0);
+            self.network.set_address(disk, peer.clone());
+            let addresses = NodeAddresses { peer, ..new_node(disk).addresses };
+            let update = NodeUpdate { addresses: Some(addresses), ..NodeUpdate::default() };
+            self.commit(SystemChange::UpdateNode { node: disk, update }).await;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[test]
+fn a_machine_starts_although_the_leader_has_joined_while_it_was_down() {
+    simulate(11, async || {
+        let mut machines = Machines::start(VOTER_MACHINES).await;
+        // The first of these machines is a learner, and the second is fed.
+        for machine in [FEED_MACHINES_MIN - 1, FEED_MACHINES_MIN] {
+            machines.add(machine).await;
+            sleep(Duration::from_secs(5)).await;
+            machines.kill_machine(machine).await;
+            let leading = machine_of(machines.leaders()[0]);
+            let mut addresses = machines.addresses();
+            addresses.retain(|disk, _| machine_of(*disk) != leading);
+            machines.save_addresses(machine, &addresses);
+            machines.run(&disks_of(machine)).await;
+            machines.check_all_follow().await;
+        }
+    });
+}
+
+#[test]
+fn a_running_machine_admits_a_leader_that_has_joined_while_it_was_cut_off() {
+    simulate(13, async || {
+        let mut machines = Machines::start(4).await;
+        sleep(Duration::from_secs(5)).await;
+        let leading = machine_of(machines.leaders()[0]);
+        let mut addresses = machines.addresses();
+        machines.kill_machine(4).await;
+        machines.save_addresses(4, &addresses);
+        machines.run(&disks_of(4)).await;
+        sleep(Duration::from_secs(5)).await;
+        addresses.retain(|disk, _| machine_of(*disk) != leading);
+        disks_of(4).iter().for_each(|disk| machines.books[disk].replace(addresses.clone()));
+        sleep(Duration::from_secs(10)).await;
+        machines.check_all_follow().await;
+    });
+}
+
+#[test]
+fn a_machine_starts_although_all_others_have_moved_while_it_was_down() {
+    simulate(12, async || {
+        let mut machines = Machines::start(4).await;
+        machines.kill_machine(4).await;
+        let outdated = machines.addresses();
+        machines.move_all("first.example").await;
+        machines.save_addresses(4, &outdated);
+        machines.run(&disks_of(4)).await;
+        machines.check_all_follow().await;
+
+        // An old replica does not overwrite newer addresses, even if nobody answers at them.
+        machines.kill_machine(4).await;
+        machines.move_all("second.example").await;
+        let current = machines.addresses();
+        machines.save_addresses(4, &current);
+        let disks = disks_of(4);
+        for disk in disks {
+            machines.network.isolate(disk, machines.running.keys().copied());
+        }
+        let network = machines.network.clone();
+        let changes = machines.books[&disks[0]].subscribe();
+        let heal = async {
+            sleep(Duration::from_secs(4)).await;
+            assert_eq!(*changes.borrow(), current);
+            network.heal_all();
+        };
+        tokio::join!(machines.run(&disks), heal);
+    });
+}
