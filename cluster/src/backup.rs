@@ -20,7 +20,7 @@ use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::{HeldView, MetadataClient, Route};
 use crate::data::{ContentStream, DataClient};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, BucketId, OwnerKey, UserId};
+use crate::id::{BlobId, BucketId, GroupId, OwnerKey, UserId};
 use crate::metadata::backup::{
     self, InlinePayload, Pack, PackPayloads, ReferencedBlob, RestoreCluster, RestoreOwner, StoredRow,
 };
@@ -33,7 +33,9 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::{KeyRange, MetadataView};
-use crate::metadata::{account, bucket, contents, spread};
+use crate::metadata::{account, bucket, bucket_range, contents, spread};
+
+pub use ranges::MissingNames;
 
 use cut::{Corrections, Cut, GroupView};
 
@@ -171,6 +173,17 @@ fn payloads(view: &dyn MetadataView, blobs: BTreeSet<BlobId>) -> Result<PackPayl
     Ok(PackPayloads { payloads: blobs.into_iter().map(read).collect::<Result<_>>()? })
 }
 
+/// Returns whether a key in `part` has a link to a key outside `known`. The system group assigns a key before the first
+/// message to it, so a recovery has then discarded that entry, and the key may have a range.
+fn has_unknown_peer(view: &dyn MetadataView, part: RangeRecord, known: RangeRecord) -> Result<bool> {
+    for owner in spread::keys_in(view, part)? {
+        if bucket_range::query::links(view, owner)?.iter().any(|(peer, _)| !known.contains(*peer)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The operations of backup and restore. Cheap to clone. Refusals are errors of the kind `Conflict`.
 #[derive(Clone)]
 pub struct Backups {
@@ -225,7 +238,8 @@ impl Backups {
 
     async fn packs_of_cut(&self, user: UserId) -> Result<Packs> {
         // The restored cluster would not know that its ranges and loans contradict each other.
-        if self.metadata.is_reconciling(user).await? {
+        let system = self.metadata.recovery_state(GroupId::SYSTEM).await?;
+        if system.is_reconciling() || self.metadata.is_reconciling(user).await? {
             return Err(reconciling_error());
         }
         self.data.readers().start_backup_lease(user.owner_key());
@@ -238,10 +252,14 @@ impl Backups {
     /// Returns the packs of a user, starting at the owner key `first`.
     async fn packs_from(&self, user: UserId, first: OwnerKey) -> Result<Packs> {
         self.data.readers().start_backup_lease(user.owner_key());
-        let view = self.metadata.hold_view(Route::Owner(first)).await?;
-        // Read the user's keys after taking the view, so that they include every bucket in it.
-        let keys = RangeRecord { first, last: self.metadata.keys_of(user).await?.last.max(first) };
+        let mut view = self.metadata.hold_view(Route::Owner(first)).await?;
+        // Read the user's keys after taking the view, so that they include every bucket and every peer in it.
+        let known = self.metadata.keys_of(user).await?;
+        let keys = RangeRecord { first, last: known.last.max(first) };
         let last = self.metadata.first_part(keys).last;
+        if view.read(move |view| has_unknown_peer(view, RangeRecord { first, last }, known)).await? {
+            return Err(self.metadata.report_contradiction().await);
+        }
         let next_key = keys.after(last).map(|rest| rest.first);
         let rest = OwnerSpace::owners_between(first, last);
         Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key, cut: None })
@@ -394,7 +412,13 @@ impl Backups {
         Ok(taken)
     }
 
+    /// Ends a restore. If names are in no key range, it requests the reconciliation that gives them to one.
     pub async fn finish(&self, backup_ms: u64) -> Result<()> {
+        // An earlier round would disturb the restore of other users, and a later request could be lost.
+        let (_, restoring_ms) = self.state().await?;
+        if restoring_ms == Some(backup_ms) && !self.missing_names().await?.is_empty() {
+            self.metadata.request_reconciliation().await?;
+        }
         self.commit(Change::System(SystemChange::Restore(RestoreCluster::FinishRestore { backup_ms }))).await
     }
 

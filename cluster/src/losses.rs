@@ -42,11 +42,11 @@ const PAGE_BLOBS: usize = 4096;
 /// The most rounds over all volumes. In each, a volume gets one new disk, or conflicts with a change by the leader.
 const ROUNDS_MAX: usize = 64;
 
-/// An object or file that cannot be read.
+/// An object, a file or a key range that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostContent {
     pub bucket: String,
-    /// The key of an object, or the path of a file.
+    /// The key of an object, the path of a file, or the first name of a key range.
     pub name: String,
     pub kind: LostKind,
     pub bytes: u64,
@@ -60,6 +60,10 @@ pub enum LostKind {
     File,
     OlderRevision,
     InTrash,
+    /// The records of all names before `to`, or of all further names. Their number and size are unknown.
+    KeyRange {
+        to: Option<String>,
+    },
 }
 
 /// Where a declaration of lost disks continues: at this disk, after this blob.
@@ -79,7 +83,15 @@ struct Page {
     /// The name of the bucket, if the rows were read by name. Their range may have ended since.
     bucket: Option<String>,
     rows: Vec<Row>,
+    /// The names that a page without rows has skipped, because no range holds them.
+    gap: Option<LostContent>,
     next: Option<Vec<u8>>,
+}
+
+impl Page {
+    fn without_rows(owner: OwnerKey, next: Vec<u8>) -> Self {
+        Self { owner, bucket: None, rows: Vec::new(), gap: None, next: Some(next) }
+    }
 }
 
 /// A position among the objects of a bucket, or among its other versions. Between two pages, it is the key that the row
@@ -153,13 +165,13 @@ impl Losses {
             Some(position) => self.rows_by_name(position).await?,
             None => self.rows_by_key(keys, from).await?,
         };
-        let Page { owner, bucket, mut rows, next } = page;
+        let Page { owner, bucket, mut rows, gap, next } = page;
         let unreadable = self.unreadable(rows.iter().flat_map(|row| row.blobs.clone()).collect()).await?;
         // Skip what was deleted meanwhile, which is gone from the disks too.
         let lost_blobs = self.still_referenced(unreadable).await?;
         rows.retain(|row| row.blobs.iter().any(|(blob, ..)| lost_blobs.contains(blob)));
         if rows.is_empty() {
-            return Ok((Vec::new(), next));
+            return Ok((gap.into_iter().collect(), next));
         }
         let describe_rows = move |view: &dyn MetadataView| {
             let mut lost = Vec::new();
@@ -178,7 +190,7 @@ impl Losses {
         let range = OwnerSpace::owners_between(part.first, part.last).starting_at(from);
         let (rows, next) = self.metadata.read(Route::Owner(owner), move |view| rows(view, &range)).await?;
         let next = next.or_else(|| keys.after(part.last).map(|rest| OwnerSpace(rest.first).all().from));
-        Ok(Page { owner, bucket: None, rows, next })
+        Ok(Page { owner, bucket: None, rows, gap: None, next })
     }
 
     /// Reads objects or versions in the range that holds their names, so that each is read once even if it moves.
@@ -189,21 +201,20 @@ impl Losses {
             let end = range.range.as_ref().and_then(|state| state.names.as_ref()?.to.clone());
             rows(view, &start.rest_of_table(BucketSpace::new(owner, range.id), end))
         });
-        let without_rows = |next| Page { owner: home.owner, bucket: None, rows: Vec::new(), next: Some(next) };
         let in_range = match read.await {
             Ok(Some(in_range)) => *in_range,
-            Ok(None) => return Ok(without_rows(after_versions(home))),
-            Err(error) => return self.skip_lost_names(&position).await?.map(without_rows).ok_or(error),
+            Ok(None) => return Ok(Page::without_rows(home.owner, after_versions(home))),
+            Err(error) => return self.skip_lost_names(&position).await?.ok_or(error),
         };
         let end = in_range.names().and_then(|names| names.to);
         let InRange { owner, bucket, found: (rows, next) } = in_range;
         let next = next.map_or_else(|| position.continued_at(end.as_deref()), |key| home.same_row(&key));
-        Ok(Page { owner, bucket: Some(bucket.name), rows, next: Some(next) })
+        Ok(Page { owner, bucket: Some(bucket.name), rows, gap: None, next: Some(next) })
     }
 
-    /// Returns where to continue if the name is in no range and in no parcel. A recovery without a majority can leave
-    /// such a gap, which must not hide the other losses.
-    async fn skip_lost_names(&self, position: &NamePosition) -> Result<Option<Vec<u8>>> {
+    /// Returns a page that skips the gap if the name is in no range and in no parcel. A recovery without a majority can
+    /// leave such a gap, which must not hide the other losses.
+    async fn skip_lost_names(&self, position: &NamePosition) -> Result<Option<Page>> {
         let map = self.metadata.range_map(position.home).await?;
         let Some(all) = self.metadata.read_ranges(position.home, |_, _, _| Ok(())).await? else { return Ok(None) };
         let is_at_rest = map.as_ref().is_some_and(|map| map.moves.is_empty())
@@ -213,9 +224,17 @@ impl Losses {
             return Ok(None);
         }
         let end = held.into_iter().map(|names| names.from).filter(|from| *from > position.name).min();
-        let bucket = all.ranges.first().map(|home| home.bucket.name.as_str());
-        tracing::error!(bucket, from = position.name, to = end, "the records of a key range are lost");
-        Ok(Some(position.continued_at(end.as_deref())))
+        let mut page = Page::without_rows(position.home.owner, position.continued_at(end.as_deref()));
+        // The walk meets the same gap again among the versions.
+        if position.version.is_none() {
+            page.gap = all.ranges.first().map(|home| LostContent {
+                bucket: home.bucket.name.clone(),
+                name: position.name.clone(),
+                kind: LostKind::KeyRange { to: end },
+                bytes: 0,
+            });
+        }
+        Ok(Some(page))
     }
 
     /// Returns those blobs that are referenced. Only the key in a blob's ID knows that, because it counts its loans.

@@ -287,9 +287,10 @@ pub enum RangeChange {
     /// Changes nothing, but is admitted only by a group that has free space.
     #[tag(3)]
     CheckSpace,
-    /// Applies encoded `MessageRecord`s, of which the first has the number `first`.
+    /// Applies encoded `MessageRecord`s, of which the first has the number `first`. If nobody seems to wait for them any
+    /// more, they `are_abandoned`, and their forwarded writes are refused.
     #[tag(4)]
-    Deliver { from: OwnerKey, first: u64, messages: Vec<Bytes> },
+    Deliver { from: OwnerKey, first: u64, messages: Vec<Bytes>, are_abandoned: bool },
     #[tag(5)]
     Acknowledge { to: OwnerKey, through: u64 },
     /// Takes over the settings if they are newer. It creates a range that does not exist yet.

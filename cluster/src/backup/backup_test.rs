@@ -1,4 +1,5 @@
-//! Tests what a backup reads while key ranges change, and how a restore treats a partial name and two buckets with one name.
+//! Tests what a backup reads while key ranges change or contradict each other, and how a restore treats a partial name,
+//! a missing range and two buckets with one name.
 
 use futures::TryStreamExt;
 
@@ -6,10 +7,11 @@ use crate::SpreadBuckets;
 use crate::backup::*;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::data::testing::test_nodes;
-use crate::id::{RequestId, VersionId};
+use crate::id::{GroupId, RequestId, VersionId};
+use crate::losses::{Losses, LostContent, LostKind};
 use crate::metadata::bucket::{BucketSetting, Versioning};
-use crate::metadata::bucket_range::message::LinkRecord;
-use crate::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeMove, query};
+use crate::metadata::bucket_range::message::{LinkRecord, Message, MessageRecord};
+use crate::metadata::bucket_range::{Edge, Forward, Goal, NameRange, ParcelLimit, RangeMove, query};
 use crate::metadata::key::{Key, OwnerTableKey};
 use crate::metadata::object::command::{PutObject, VersionSelector};
 use crate::metadata::object::{self, VersionKind};
@@ -103,7 +105,8 @@ async fn a_backup_leaves_out_a_message_that_has_taken_effect() {
     assert_eq!(metadata.commit_range(home.owner, RangeChange::Forward(forward)).await.unwrap(), Outcome::Done);
     let read = move |view: &dyn MetadataView| query::waiting_messages(view, home.owner, range.owner);
     let (link, messages) = metadata.read(Route::Owner(home.owner), read).await.unwrap();
-    let deliver = RangeChange::Deliver { from: home.owner, first: link.acknowledged + 1, messages };
+    let deliver =
+        RangeChange::Deliver { from: home.owner, first: link.acknowledged + 1, messages, are_abandoned: false };
     metadata.commit_range(range.owner, deliver).await.unwrap();
 
     let rows = read_all(backups.packs(Some(UserId::ROOT)).await.unwrap()).await.unwrap();
@@ -180,18 +183,25 @@ async fn get(cluster: &Cluster, home: BucketSpace, name: &'static str, version: 
 
 /// Backs up the root user, who must have no chunked blobs, and restores the backup.
 async fn back_up_and_restore(original: &Backups, restored: &Backups) {
+    restore_unfinished(original, restored, None).await;
+    assert!(restored.missing_names().await.unwrap().is_empty());
+    restored.finish(1).await.unwrap();
+}
+
+/// Takes all steps of `back_up_and_restore` but the last, without the records under the key `left_out`.
+async fn restore_unfinished(original: &Backups, restored: &Backups, left_out: Option<OwnerKey>) {
     let user = UserId::ROOT;
     restored.begin(1).await.unwrap();
     let mut packs = original.packs(Some(user)).await.unwrap();
     while let Some(next) = packs.next(&HashSet::new()).await.unwrap() {
         let (records, inline) = next.files.unwrap();
-        let pack = Pack::from_bytes(&records).unwrap();
+        let mut pack = Pack::from_bytes(&records).unwrap();
+        pack.rows.retain(|row| OwnerSpace::owner_of(&row.key) != left_out);
         restored.put_records(1, user, pack, PackPayloads::from_bytes(&inline).unwrap()).await.unwrap();
     }
     let rows = read_all(original.packs(None).await.unwrap()).await.unwrap();
     restored.put_accounts(1, Pack { rows }, true).await.unwrap();
     assert!(restored.restore_bucket_names(1, user).await.unwrap().is_empty());
-    restored.finish(1).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,4 +251,105 @@ async fn a_restore_finishes_a_name_that_was_moving_in_several_parcels() {
     let counts: Vec<u64> = all.ranges.iter().map(|range| range.found.versions).collect();
     assert_eq!(counts, [150, 1]);
     restored.stop().await;
+}
+
+/// Moves a name to a key that the system group does not know, as if a recovery had discarded the start of the move.
+async fn split_without_system_group(cluster: &Cluster, home: BucketSpace) {
+    put_inline(cluster, home, "h", &Bytes::from_static(b"small")).await;
+    let metadata = cluster.metadata();
+    let epoch = metadata.range_map(home).await.unwrap().map_or(0, |map| map.epoch) + 1;
+    let target = home.sibling(BucketId::spread(100));
+    let goal = Goal::Boundary("g".to_owned());
+    let range_move = RangeMove { epoch, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
+    let step = RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST };
+    assert_eq!(metadata.commit_range(home.owner, step).await.unwrap(), Outcome::MoveStepped { more: false });
+    metadata.deliver_messages(home.owner, target.owner).await.unwrap();
+}
+
+async fn assert_waits_for_reconciliation(backups: &Backups) {
+    let refusal = backups.packs(Some(UserId::ROOT)).await.err().map(|error| error.to_string());
+    assert_eq!(refusal, Some(reconciling_error().to_string()));
+    assert!(backups.metadata.recovery_state(GroupId::SYSTEM).await.unwrap().round > 0, "nobody repairs the ranges");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_does_not_leave_out_a_first_range_that_the_system_group_has_lost() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let home = create_bucket(&cluster.metadata()).await;
+    split_without_system_group(&cluster, home).await;
+    assert_waits_for_reconciliation(&backups).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_does_not_leave_out_a_later_range_that_the_system_group_has_lost() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let home = create_bucket(&cluster.metadata()).await;
+    split(&cluster.metadata(), home).await;
+    split_without_system_group(&cluster, home).await;
+    assert_waits_for_reconciliation(&backups).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_does_not_accept_a_message_that_its_sender_has_lost() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let metadata = cluster.metadata();
+    let home = create_bucket(&metadata).await;
+    let range = split(&metadata, home).await;
+    let message = MessageRecord { clock: 1, message: Message::Loans(Vec::new()) };
+    let messages = vec![message.to_bytes_at(OwnerChange::KEY_RANGES_LEVEL)];
+    let deliver = RangeChange::Deliver { from: range.owner, first: 100, messages, are_abandoned: false };
+    assert_eq!(metadata.commit_range(home.owner, deliver).await.unwrap(), Outcome::Delivered { through: 100 });
+    assert_waits_for_reconciliation(&backups).await;
+    cluster.stop().await;
+}
+
+/// Restores a bucket without its range from `m` on, and does not finish the restore. Returns the bucket's home.
+async fn restore_with_gap(restored: &Backups) -> BucketSpace {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let home = create_bucket(&cluster.metadata()).await;
+    let upper = split(&cluster.metadata(), home).await;
+    restore_unfinished(&backups, restored, Some(upper.owner)).await;
+    cluster.stop().await;
+    home
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_reports_a_missing_range_and_makes_its_names_usable() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let home = restore_with_gap(&backups).await;
+    let names = NameRange { from: "m".to_owned(), to: None };
+    assert_eq!(backups.missing_names().await.unwrap(), [MissingNames { bucket: "shelf".to_owned(), names }]);
+
+    backups.finish(1).await.unwrap();
+    let metadata = cluster.metadata();
+    until("the cluster is reconciled", async || {
+        let system = metadata.recovery_state(GroupId::SYSTEM).await.unwrap();
+        system.round > 0 && !system.is_reconciling()
+    })
+    .await;
+    let small = Bytes::from_static(b"small");
+    let version = put_inline(&cluster, home, "z", &small).await;
+    assert_eq!(get(&cluster, home, "z", version).await, (home, small));
+    // The lost range has still received less than its home has had acknowledged, which must not stop backups for ever.
+    read_all(backups.packs(Some(UserId::ROOT)).await.unwrap()).await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_losses_has_the_names_that_no_range_holds() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let home = restore_with_gap(&backups).await;
+    let losses = Losses::new(cluster.metadata(), cluster.data());
+    let (lost, _) = losses.page(UserId::ROOT, Some(home.object("m"))).await.unwrap();
+    let kind = LostKind::KeyRange { to: None };
+    assert_eq!(lost, [LostContent { bucket: "shelf".to_owned(), name: "m".to_owned(), kind, bytes: 0 }]);
+    cluster.stop().await;
 }

@@ -74,7 +74,16 @@ enum Conflict {
     Settings { range: BucketSpace, version: u64, home_version: u64 },
 }
 
+impl Conflict {
+    /// Returns whether a reconciliation leaves this conflict in the records. A receiver that has lost messages stays
+    /// behind its sender until the next one. That is harmless, because it accepts any higher number.
+    fn outlasts_reconciliation(&self) -> bool {
+        matches!(self, Self::Messages { acknowledged, received, .. } if received < acknowledged)
+    }
+}
+
 impl Cut {
+    /// The caller must have checked that no group of the user waits for a reconciliation.
     pub(super) async fn open(metadata: &MetadataClient, user: UserId) -> Result<Self> {
         let mut earlier = BTreeSet::new();
         let mut marked_homes = BTreeSet::new();
@@ -86,8 +95,9 @@ impl Cut {
                 // A state that was only opened too early has caught up by the next attempt. The same conflict again
                 // is part of the records: a recovery without a majority has discarded writes.
                 if conflicts.is_subset(&earlier) && facts.marked_homes.is_subset(&marked_homes) {
-                    if !conflicts.is_empty() {
-                        tracing::warn!(user = user.0, ?conflicts, "backing up key ranges that contradict each other");
+                    if !conflicts.iter().all(Conflict::outlasts_reconciliation) {
+                        tracing::warn!(user = user.0, ?conflicts, "key ranges contradict each other");
+                        return Err(metadata.report_contradiction().await);
                     }
                     let corrections = Arc::new(Corrections { received: facts.received(), marks });
                     return Ok(Self { waiting: views.into(), kept_alive_at: opened_at, corrections });
@@ -159,6 +169,10 @@ async fn open_views(metadata: &MetadataClient, user: UserId) -> Result<Option<(V
     }
     if metadata.keys_of(user).await? != keys {
         return Ok(None);
+    }
+    // A key is assigned before the first message to it. So a recovery has lost this one, and no view has its range.
+    if facts.links.keys().any(|(_, peer)| !keys.contains(*peer)) {
+        return Err(metadata.report_contradiction().await);
     }
     // Ranges are dropped after their home, and without a message. So no view lacks a range of a home that still exists.
     for home in facts.divided_homes() {

@@ -13,7 +13,7 @@ use crate::backup::{Backups, expect_done};
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UserId};
-use crate::metadata::backup::StoredRow;
+use crate::metadata::backup::{self, StoredRow};
 use crate::metadata::bucket;
 use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
 use crate::metadata::bucket_range::{
@@ -33,7 +33,33 @@ const LATE_DELIVERIES_WAIT: Duration = Duration::from_secs(15);
 
 type Ranges = BTreeMap<BucketId, BucketRange>;
 
+/// Names of a restored bucket that no key range holds, because the backup lacks their range.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingNames {
+    pub bucket: String,
+    pub names: NameRange,
+}
+
 impl Backups {
+    /// Returns the gaps in the buckets that have been restored so far. Returns none unless a restore is under way,
+    /// because only then is no name in a parcel.
+    pub async fn missing_names(&self) -> Result<Vec<MissingNames>> {
+        let mut missing = Vec::new();
+        if self.metadata.read(Route::System, backup::restore).await?.is_none_or(|restore| !restore.has_accounts) {
+            return Ok(missing);
+        }
+        // A user gets the mark when the ranges are at rest.
+        for user in self.metadata.read(Route::System, query::ranged_users).await? {
+            for (home, ranges) in self.ranges_by_home(user).await? {
+                for names in gaps(&ranges) {
+                    let record = self.metadata.bucket_record(BucketSpace::for_user(user, home)).await?;
+                    missing.extend(record.map(|record| MissingNames { bucket: record.name, names }));
+                }
+            }
+        }
+        Ok(missing)
+    }
+
     /// Deletes what the divided buckets of root have left in this cluster. The restored ranges would skip messages by
     /// the numbers of these links. Call it before the first record is restored.
     pub(super) async fn forget_earlier_ranges(&self) -> Result<()> {
@@ -189,13 +215,30 @@ fn ranges_under(view: &dyn MetadataView, owner: OwnerKey) -> Result<Ranges> {
     Ok(buckets.into_iter().filter_map(|bucket| Some((bucket.id, *bucket.range?))).collect())
 }
 
+/// Returns the names that none of the ranges holds.
+fn gaps(ranges: &Ranges) -> Vec<NameRange> {
+    let mut held: Vec<&NameRange> = ranges.values().filter_map(|range| range.names.as_ref()).collect();
+    held.sort_by(|one, other| one.from.cmp(&other.from));
+    let mut gaps = Vec::new();
+    let mut next = "";
+    for names in held {
+        if next < names.from.as_str() {
+            gaps.push(NameRange { from: next.to_owned(), to: Some(names.from.clone()) });
+        }
+        let Some(to) = &names.to else { return gaps };
+        next = next.max(to.as_str());
+    }
+    gaps.push(NameRange { from: next.to_owned(), to: None });
+    gaps
+}
+
 /// Returns the map of ranges that are at rest. Even a single range needs one, because it ignores moves with old epochs.
 fn rebuilt_map(home: BucketSpace, ranges: &Ranges) -> RangeMapRecord {
     if !NameRange::cover_all(ranges.values().filter_map(|range| range.names.as_ref())) {
         tracing::error!(
             user = home.user().0,
             bucket = home.bucket.0,
-            "the cluster of the backup had lost key ranges of a bucket; requests for their names fail"
+            "the key ranges of a restored bucket have a gap or an overlap"
         );
     }
     let epoch = ranges.values().map(|range| range.move_epoch).max().unwrap_or(0) + 1;

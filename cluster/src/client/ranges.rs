@@ -37,6 +37,7 @@ use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
 
+pub(crate) use courier::Interest;
 pub(super) use map_cache::MapCache;
 pub(super) use quota::QuotaReadings;
 

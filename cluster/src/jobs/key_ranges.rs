@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
+use crate::client::ranges::Interest;
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
 use crate::id::{BucketId, GroupId, OwnerKey, UserId};
@@ -224,7 +225,7 @@ impl MetadataClient {
         match (task, range_move) {
             (Task::Move { home, .. }, Some(range_move)) => self.run_move(home, &range_move).await,
             (Task::Move { .. }, None) => Ok(()),
-            (Task::Deliver { from, to }, _) => self.deliver_messages(from, to).await,
+            (Task::Deliver { from, to }, _) => self.deliver_and_acknowledge(from, to, Interest::Abandoned).await,
             (Task::FinishRename(range), _) => self.finish_first_rename(range).await,
             (Task::ForgetAnswers(owner), _) => self.commit_range(owner, RangeChange::ForgetAnswers).await.map(drop),
             (Task::Home(home), _) => match self.bucket_record(home).await? {

@@ -94,7 +94,7 @@ impl Applier {
         let split = match change {
             GroupChange::Split(split) => split,
             GroupChange::Recovery(change) => {
-                return Ok(Decided { writes: Vec::new(), outcome: decisions.recovery.change(*change), clock });
+                return Ok(Decided { writes: Vec::new(), outcome: decisions.recovery.change(*change, clock), clock });
             }
         };
         Ok(match membership::groups::divide(view, self.space, self.range, decisions, split)? {

@@ -35,7 +35,9 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
         }
         RangeChange::StopMove { home, source, epoch } => handover::stop(draft, space(source), *home, *epoch),
         RangeChange::CheckSpace => Ok(Outcome::Done),
-        RangeChange::Deliver { from, first, messages } => message::deliver(draft, owner, *from, *first, messages),
+        RangeChange::Deliver { from, first, messages, are_abandoned } => {
+            message::deliver(draft, owner, *from, *first, messages, *are_abandoned)
+        }
         RangeChange::Acknowledge { to, through } => message::acknowledge(draft, owner, *to, *through),
         RangeChange::AdoptSettings { bucket, settings } => {
             settings::adopt(draft, space(bucket), settings)?;

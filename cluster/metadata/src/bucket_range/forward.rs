@@ -250,15 +250,24 @@ fn begin_rename(
     })
 }
 
-/// Decides a forwarded write, and stores the answer.
-pub(super) fn receive(draft: &mut Draft<'_>, owner: OwnerKey, from: OwnerKey, write: ForwardedWrite) -> Decision<()> {
+/// Decides a forwarded write, and stores the answer. An abandoned write is refused, because its client may have got an
+/// error, and have written the name since.
+pub(super) fn receive(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    from: OwnerKey,
+    write: ForwardedWrite,
+    is_abandoned: bool,
+) -> Decision<()> {
     let ForwardedWrite { id, bytes, .. } = write;
     let content = cargo::unload(draft, BucketSpace::new(owner, write.bucket), write.cargo)?;
     let mut change = decode(&write.change)?;
     if let Some(new) = change.new_content_mut() {
         *new = NewContent { bytes, content: content.clone(), ..NewContent::empty() };
     }
-    let decided = if draft.earliest_ms > write.deadline_ms {
+    // The retry of a rename waits for the lock on its source, so it cannot overtake the first attempt.
+    let may_be_overtaken = is_abandoned && write.renamed.is_none();
+    let decided = if may_be_overtaken || draft.earliest_ms > write.deadline_ms {
         Err(Refusal::RangeBusy)
     } else {
         draft.attempt(change.scope(), |draft| {

@@ -106,6 +106,7 @@ pub(super) fn deliver(
     from: OwnerKey,
     first: u64,
     messages: &[Bytes],
+    are_abandoned: bool,
 ) -> Decision<Outcome> {
     let mut received = query::link(draft.view(), owner, from)?.received;
     // A number is skipped only if a recovery without a majority has lost messages here. Waiting would not help then.
@@ -119,7 +120,7 @@ pub(super) fn deliver(
         // An error would stop the group.
         let record = MessageRecord::from_bytes(message).map_err(|_| Refusal::InvalidMove)?;
         draft.observe_clock(record.clock);
-        receive(draft, owner, from, record.message)?;
+        receive(draft, owner, from, record.message, are_abandoned)?;
         received = number;
     }
     // Read again, because a message may have been answered.
@@ -129,12 +130,18 @@ pub(super) fn deliver(
 }
 
 /// Applies a message. It must not be refused, because it would then hold up all later ones.
-fn receive(draft: &mut Draft<'_>, owner: OwnerKey, from: OwnerKey, message: Message) -> Decision<()> {
+fn receive(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    from: OwnerKey,
+    message: Message,
+    is_abandoned: bool,
+) -> Decision<()> {
     match message {
         Message::Settings { bucket, settings } => settings::adopt(draft, BucketSpace::new(owner, bucket), &settings),
         Message::Parcel(parcel) => parcel::unpack(draft, owner, parcel),
         Message::Loans(loans) => Ok(loans.iter().try_for_each(|loan| cargo::take_back(draft, owner, loan))?),
-        Message::Write(write) => forward::receive(draft, owner, from, *write),
+        Message::Write(write) => forward::receive(draft, owner, from, *write, is_abandoned),
         Message::Renamed(result) => forward::finish_rename(draft, owner, &result),
     }
 }

@@ -2,6 +2,7 @@
 //! Cost: linear in the rows of the parcel.
 //! Invariant: the counters, references and queues of both ranges stay exact.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -19,8 +20,8 @@ use crate::notification::{EventCounts, EventRecord};
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::Refusal;
 use crate::replication::OutboxRecord;
-use crate::replication::apply::rows::RefillPlan;
-use crate::replication::mirror::MirrorKeyRecord;
+use crate::replication::apply::rows::{self, RefillPlan};
+use crate::replication::mirror::{MirrorKeyRecord, NO_VERSION};
 use crate::view::KeyRange;
 
 /// Object names with all their rows, on their way to the range `target`.
@@ -211,6 +212,9 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     }
     bucket.draft.put(space.bucket(), &bucket.record);
     bucket.end_mirror_lease();
+    let (mirrors, refills): (Vec<Refill>, Vec<Refill>) =
+        refills.into_iter().partition(|refill| bucket.is_mirror(refill.destination));
+    let mirrored_names = if mirrors.is_empty() { BTreeSet::new() } else { names_with_versions(&parcel.rows)? };
     let plan = |refill: &Refill| RefillPlan::new(&bucket, refill.destination, refill.with_replicas, refill.repair);
     let plans: Vec<RefillPlan> = refills.iter().map(plan).collect();
     for row in parcel.rows {
@@ -220,9 +224,29 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
             put_row(&mut bucket, row, &plans)?;
         }
     }
+    // A mirror gets only the latest version of a name, which is known once the rows are stored.
+    for refill in mirrors {
+        for name in &mirrored_names {
+            bucket.enqueue_for_mirror(refill.destination, name, NO_VERSION)?;
+        }
+    }
+    // A rule may have been removed while the parcel was on its way.
+    if bucket.rules.is_some() {
+        rows::drop_orphaned_dead_letters(&mut bucket)?;
+    }
     // The bucket had these bytes before, so its quota does not stop them. This copy of the record is not written.
     bucket.record.quota_bytes = None;
     bucket.close(None)
+}
+
+fn names_with_versions(rows: &[MovedRow]) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for row in rows {
+        if let Key::Bucket(_, BucketKey::Object { key } | BucketKey::Version { key, .. }) = key::parse(&row.key)? {
+            names.insert(key);
+        }
+    }
+    Ok(names)
 }
 
 /// Stores a row among those that the range may have of the same name. A row that is left out returns no loan, because

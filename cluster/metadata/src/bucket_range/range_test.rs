@@ -18,7 +18,7 @@ use crate::object::command::{NewContent, PutObject, WriteCondition};
 use crate::object::external::{self, BodyResult};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
-use crate::replication::{self, DestinationId, RefillOutbox, SetReplication};
+use crate::replication::{self, DestinationId, RefillOutbox, SetReplication, SettleOutbox, Settled, Settlement};
 use crate::testing::put_object;
 
 mod background;
@@ -410,6 +410,31 @@ fn a_resync_reaches_the_names_that_were_on_their_way() {
 }
 
 #[test]
+fn a_dead_letter_is_dropped_if_its_rule_was_removed_while_it_moved() {
+    let mut groups = Groups::new(false);
+    let home = groups.home;
+    groups.set(BucketSetting::Versioning(Versioning::Enabled));
+    let set_rules =
+        |rules| OwnerChange::SetReplication(SetReplication { bucket: home.bucket, role: String::new(), rules });
+    groups.commit(home.owner, set_rules(vec![replication_rule("", false)]));
+    groups.put_inline("x", 10);
+    let destination = DestinationId(1);
+    let clock = replication::query::outbox(groups.view(home.owner), home, destination, None, 1).unwrap()[0].0;
+    let settled = vec![Settled { destination, clock, result: Settlement::GivenUp { reason: "refused".to_owned() } }];
+    groups.commit(home.owner, OwnerChange::SettleOutbox(SettleOutbox { bucket: home.bucket, settled, refusal: None }));
+
+    let split = groups.begin_move(home.bucket, Edge::Upper, at("m")).unwrap();
+    groups.step(&split);
+    groups.commit(home.owner, set_rules(Vec::new()));
+    let target = home.sibling(split.target);
+    groups.share_with(target);
+    groups.run_move(&split);
+    assert_eq!(groups.holder("x"), Some(target));
+    assert_eq!(replication::query::dead_letters(groups.view(target.owner), target, destination, 1).unwrap(), []);
+    Rows::check(&groups);
+}
+
+#[test]
 fn a_closed_bucket_refuses_names_settings_and_parcels_until_it_is_opened() {
     let mut groups = Groups::new(false);
     let home = groups.home;
@@ -500,6 +525,25 @@ fn a_blob_that_is_written_while_its_loan_is_on_its_way_counts_once() {
     assert!(matches!(groups.commit(home.owner, put), Outcome::ObjectWritten(_)));
     groups.deliver_all();
     assert_eq!(Rows::check(&groups).referenced_blobs().len(), 1);
+}
+
+#[test]
+fn an_abandoned_write_does_not_replace_the_retry_of_its_client() {
+    let mut groups = Groups::new(false);
+    let home = groups.home;
+    let upper = groups.split(Edge::Upper, at("m"));
+    let content = NewContent::in_volume(BlobId::new(home.owner, 1, 0), 100, 10);
+    let put = OwnerChange::put_object(PutObject { content, ..put_object(upper.bucket, "x") });
+    let id = forward(&mut groups, home, upper, &put);
+    groups.put_inline("x", 10);
+
+    let (link, messages) = query::waiting_messages(groups.view(home.owner), home.owner, upper.owner).unwrap();
+    let first = link.acknowledged + 1;
+    groups.commit_range(upper.owner, RangeChange::Deliver { from: home.owner, first, messages, are_abandoned: true });
+    groups.deliver_all();
+    assert_eq!(query::answer(groups.view(upper.owner), upper.owner, id).unwrap(), Some(BUSY));
+    assert_eq!(bucket::query::counters(groups.view(upper.owner), upper.owner, upper.bucket).unwrap().bytes, 10);
+    assert!(Rows::check(&groups).referenced_blobs().is_empty());
 }
 
 #[test]

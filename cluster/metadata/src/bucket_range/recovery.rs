@@ -15,6 +15,7 @@ use crate::field::Field;
 use crate::id::{BucketId, GroupId, OwnerKey};
 use crate::key::{BucketSpace, GroupSpace};
 use crate::outcome::{Outcome, Refusal};
+use crate::replication::apply::marks;
 use crate::view::{MetadataView, record};
 
 /// How far a group is with the reconciliation that follows a recovery.
@@ -24,6 +25,8 @@ pub struct RecoveryState {
     /// in some group of the cluster.
     pub round: u64,
     pub stage: Stage,
+    /// If this group has discarded entries itself, the last clock that it has kept. It stays until a round ends.
+    pub lost_since: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Field)]
@@ -76,12 +79,16 @@ impl RecoveryState {
         if self.is_reconciling() { Err(Refusal::RangeBusy) } else { Ok(()) }
     }
 
-    pub(crate) fn change(&mut self, change: RecoveryChange) -> Outcome {
+    /// `clock` is the last one that the group has assigned.
+    pub(crate) fn change(&mut self, change: RecoveryChange, clock: u64) -> Outcome {
+        let lost_since = self.lost_since;
         *self = match change {
-            RecoveryChange::EntriesDiscarded => Self { round: self.round + 1, stage: Stage::Bounds },
-            RecoveryChange::Begin { round } if round > self.round => Self { round, stage: Stage::Bounds },
+            RecoveryChange::EntriesDiscarded => {
+                Self { round: self.round + 1, stage: Stage::Bounds, lost_since: lost_since.or(Some(clock)) }
+            }
+            RecoveryChange::Begin { round } if round > self.round => Self { round, stage: Stage::Bounds, lost_since },
             RecoveryChange::Advance { round, stage } if round == self.round && stage >= self.stage => {
-                Self { round, stage }
+                Self { round, stage, lost_since: if stage == Stage::Done { None } else { lost_since } }
             }
             RecoveryChange::Begin { .. } | RecoveryChange::Advance { .. } => {
                 return Outcome::Refused(Refusal::InvalidMove);
@@ -106,6 +113,10 @@ pub enum Repair {
     Move { home: BucketId, range_move: RangeMove },
     #[tag(4)]
     SetLoans(Vec<loans::LoanCount>),
+    /// Makes other regions treat a divided bucket as rolled back, because a range may have lost the versions from this
+    /// clock on, and any replica.
+    #[tag(5)]
+    RollBackMarks { home: BucketId, lost_since: u64 },
 }
 
 pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair: &Repair) -> Decision<Outcome> {
@@ -133,6 +144,12 @@ pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair:
         Repair::Move { home, range_move } => handover::step(draft, owner, *home, range_move, None, ParcelLimit::FIRST),
         Repair::SetLoans(counts) => {
             counts.iter().try_for_each(|count| loans::set(draft, owner, count))?;
+            Ok(Outcome::Done)
+        }
+        &Repair::RollBackMarks { home, lost_since } => {
+            if draft.exists(&BucketSpace::new(owner, home).bucket())? {
+                marks::roll_back(&mut BucketDraft::open(draft, owner, home)?, lost_since)?;
+            }
             Ok(Outcome::Done)
         }
     }

@@ -55,7 +55,10 @@ fn begin(bed: &mut Bed, source: BucketSpace, edge: Edge, goal: Goal) -> RangeMov
 #[track_caller]
 fn deliver(bed: &mut Bed, from: BucketSpace, to: BucketSpace) {
     let (link, messages) = query::waiting_messages(&bed.disk, from.owner, to.owner).unwrap();
-    bed.flat((to, RangeChange::Deliver { from: from.owner, first: link.acknowledged + 1, messages }));
+    bed.flat((
+        to,
+        RangeChange::Deliver { from: from.owner, first: link.acknowledged + 1, messages, are_abandoned: false },
+    ));
     bed.flat((from, RangeChange::Acknowledge { to: to.owner, through: link.sent }));
 }
 

@@ -465,6 +465,25 @@ async fn rows_and_checks_move_with_their_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_move_ahead_of_the_first_walk_sends_no_deleted_object() {
+    let mirrored = Mirrored::new(BUCKET, 0).await;
+    for key in ["x", "y", "y"] {
+        mirrored.put(key, 10).await;
+    }
+    mirrored.delete("x", VersionSelector::Latest).await;
+    mirrored.set_rule(false).await;
+    let metadata = mirrored.region.cluster.metadata();
+    let goal = Goal::Boundary("m".to_owned());
+    let range_move = metadata.begin_move(mirrored.space(), Edge::Upper, goal).await.expect("commits").expect("begins");
+    metadata.run_move(mirrored.space(), &range_move).await.expect("moves");
+    assert_eq!(mirrored.counts().await.0.rows, 1, "only the latest version of y waits");
+    mirrored.region.begin_to_send(Arc::new(NoRegions));
+    mirrored.drained().await;
+    assert_eq!(mirrored.at_remote().into_keys().collect::<Vec<_>>(), ["y"]);
+    mirrored.region.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_object_that_is_left_out_does_not_arrive_empty() {
     let mirrored = Mirrored::started(PLAIN, true).await;
     mirrored.remote.insert("k", Bytes::from_static(b"the last copy"));

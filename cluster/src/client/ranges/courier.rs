@@ -14,10 +14,22 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
 
+/// Whether a request or a move waits for a delivery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Interest {
+    Awaited,
+    /// The receiver refuses the forwarded writes. A proposer that still waits for one forwards it again.
+    Abandoned,
+}
+
 impl MetadataClient {
     /// Delivers and acknowledges all messages that were waiting at the call.
     pub async fn deliver_messages(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
-        while let Some(through) = self.deliver_unacknowledged(from, to).await? {
+        self.deliver_and_acknowledge(from, to, Interest::Awaited).await
+    }
+
+    pub(crate) async fn deliver_and_acknowledge(&self, from: OwnerKey, to: OwnerKey, interest: Interest) -> Result<()> {
+        while let Some(through) = self.deliver_unacknowledged(from, to, interest).await? {
             if self.commit_range(from, RangeChange::Acknowledge { to, through }).await? == Outcome::Done {
                 break;
             }
@@ -27,7 +39,12 @@ impl MetadataClient {
 
     /// Delivers all messages that were waiting at the call, and leaves the last acknowledgement to the caller. Returns the
     /// number to acknowledge, or `None` if no message waits any more.
-    pub(super) async fn deliver_unacknowledged(&self, from: OwnerKey, to: OwnerKey) -> Result<Option<u64>> {
+    pub(super) async fn deliver_unacknowledged(
+        &self,
+        from: OwnerKey,
+        to: OwnerKey,
+        interest: Interest,
+    ) -> Result<Option<u64>> {
         let mut last = None;
         loop {
             let read_at = Instant::now();
@@ -40,7 +57,8 @@ impl MetadataClient {
             if messages.is_empty() {
                 return Err(Error::new(ErrorKind::Corrupt, "a message between two key ranges is missing"));
             }
-            let deliver = RangeChange::Deliver { from, first: link.acknowledged + 1, messages };
+            let are_abandoned = interest == Interest::Abandoned;
+            let deliver = RangeChange::Deliver { from, first: link.acknowledged + 1, messages, are_abandoned };
             let command = unsent_command(None, Change::Owner { owner: to, change: OwnerChange::ChangeRange(deliver) });
             // The time for attempts counts from the read, because links are deleted when no delivery can be left.
             let through = match Box::pin(self.commit_until_finished(command, Some(read_at))).await?.0 {
@@ -83,8 +101,8 @@ impl MetadataClient {
         // The write was queued with the lock, and its result is queued with its decision. So the lock outlasts these
         // deliveries only if one of the two was lost.
         for (peer, _) in links {
-            self.deliver_messages(owner, peer).await?;
-            self.deliver_messages(peer, owner).await?;
+            self.deliver_and_acknowledge(owner, peer, Interest::Abandoned).await?;
+            self.deliver_and_acknowledge(peer, owner, Interest::Abandoned).await?;
         }
         self.commit_range(owner, RangeChange::ReleaseLock { bucket: range.bucket, key, forward }).await.map(drop)
     }

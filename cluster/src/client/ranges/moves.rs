@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::client::proposer::Attempts;
 use crate::client::ranges::pace::Pace;
-use crate::client::ranges::unexpected;
+use crate::client::ranges::{Interest, unexpected};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
@@ -113,7 +113,8 @@ impl MetadataClient {
             // Once names are given up, the target has to take them, and nobody reaches them until it has. The last
             // parcel is therefore delivered even if the target has no space for another one.
             let check = self.commit_range(target, RangeChange::CheckSpace);
-            let (delivery, space) = future::join(self.deliver_unacknowledged(source, target), check).await;
+            let (delivery, space) =
+                future::join(self.deliver_unacknowledged(source, target, Interest::Awaited), check).await;
             delivered = delivery?;
             space?;
             if delivered.is_none() {

@@ -14,6 +14,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, UserId};
 use crate::metadata::bucket::{self, BucketRecord, Versioning};
 use crate::metadata::bucket_range::map::MapChange;
+use crate::metadata::bucket_range::message::LinkRecord;
 use crate::metadata::bucket_range::recovery::bounds::FoundRanges;
 use crate::metadata::bucket_range::recovery::loans::Recount;
 use crate::metadata::bucket_range::recovery::{RecoveryChange, RecoveryState, Repair, Stage};
@@ -54,8 +55,8 @@ impl MetadataClient {
 
     /// Fails while any group waits for the reconciliation, or takes part in it. A search may then miss versions and blobs,
     /// so it cannot prove that something is unused.
-    pub(crate) async fn check_reconciled(&self) -> Result<()> {
-        for group in self.remaining_groups() {
+    pub async fn check_reconciled(&self) -> Result<()> {
+        for group in self.remaining_groups().into_iter().chain([GroupId::SYSTEM]) {
             if self.recovery_state(group).await?.is_reconciling() {
                 return Err(reconciling_error());
             }
@@ -72,6 +73,12 @@ impl MetadataClient {
         self.change_recovery(&[GroupId::SYSTEM], RecoveryChange::Begin { round: system.round + 1 }).await
     }
 
+    /// Returns the error for a caller that has found records which contradict each other. It requests the reconciliation,
+    /// because the loss that has caused them may not be on record.
+    pub(crate) async fn report_contradiction(&self) -> Error {
+        self.request_reconciliation().await.err().unwrap_or_else(reconciling_error)
+    }
+
     /// Runs one round. It can be cancelled at any point, and a later round makes an earlier one fail.
     pub(crate) async fn reconcile(&self) -> Result<()> {
         let groups = self.remaining_groups();
@@ -83,13 +90,18 @@ impl MetadataClient {
         if self.remaining_groups() != groups {
             return Err(Error::new(ErrorKind::Unavailable, "a group was split when the reconciliation began"));
         }
-        for user in &users {
-            self.settle_messages(*user).await?;
-            self.reconcile_buckets(round, *user).await?;
+        for &(user, has_all_keys) in &users {
+            self.settle_messages(user).await?;
+            if has_all_keys {
+                self.end_renames(user).await?;
+                self.reconcile_buckets(round, user).await?;
+            } else {
+                tracing::error!(user = user.0, "the key ranges of a user are not reconciled, because a group is lost");
+            }
         }
         self.change_recovery(&self.remaining_groups(), RecoveryChange::Advance { round, stage: Stage::Loans }).await?;
-        for user in &users {
-            self.recount_loans(round, *user).await?;
+        for &(user, has_all_keys) in &users {
+            self.recount_loans(round, user, has_all_keys).await?;
         }
         let end = RecoveryChange::Advance { round, stage: Stage::Done };
         self.change_recovery(&self.remaining_groups(), end).await?;
@@ -130,17 +142,27 @@ impl MetadataClient {
         Err(error)
     }
 
-    /// Returns whether the group is unreachable, and the operator has drained or removed all its disks.
-    fn is_given_up(&self, keys: RangeRecord) -> bool {
+    /// Returns whether the group of a key is unreachable, and the operator has drained or removed all its disks.
+    fn is_given_up(&self, key: OwnerKey) -> bool {
         let placement = self.inner.proposer.placement();
         let is_leaving =
             |voter: &NodeId| placement.nodes.get(voter).is_some_and(|node| node.state != NodeState::Active);
-        !self.inner.proposer.reaches_owner(keys.first)
-            && placement.voters(placement.group_of(keys.first)).iter().all(is_leaving)
+        !self.inner.proposer.reaches_owner(key) && placement.voters(placement.group_of(key)).iter().all(is_leaving)
     }
 
     fn remaining_parts(&self) -> Vec<RangeRecord> {
-        self.parts(ALL_KEYS).into_iter().filter(|part| !self.is_given_up(*part)).collect()
+        self.parts(ALL_KEYS).into_iter().filter(|part| !self.is_given_up(part.first)).collect()
+    }
+
+    /// Returns the keys of a user that have any record, except those of groups that are given up.
+    async fn remaining_keys(&self, user: UserId) -> Result<Vec<OwnerKey>> {
+        let mut keys = Vec::new();
+        for part in self.parts(self.keys_of(user).await?) {
+            if !self.is_given_up(part.first) {
+                keys.extend(self.read_parts(part, spread::keys_in).await?);
+            }
+        }
+        Ok(keys)
     }
 
     fn remaining_groups(&self) -> Vec<GroupId> {
@@ -157,8 +179,9 @@ impl MetadataClient {
         outcomes.into_iter().try_for_each(expect_done)
     }
 
-    /// Returns the users who have or had key ranges, and gives the system group the keys that it has lost.
-    async fn find_ranged_users(&self, round: u64) -> Result<Vec<UserId>> {
+    /// Returns the users who have or had key ranges, and for each whether none of the user's groups is given up. It also
+    /// gives the system group the keys that it has lost.
+    async fn find_ranged_users(&self, round: u64) -> Result<Vec<(UserId, bool)>> {
         let mut last_keys = BTreeMap::<UserId, OwnerKey>::new();
         for part in self.remaining_parts() {
             for key in self.read_parts(part, linked_keys).await? {
@@ -173,29 +196,37 @@ impl MetadataClient {
         }
         let mut users = Vec::new();
         for user in self.read(Route::System, query::ranged_users).await? {
-            if self.parts(self.keys_of(user).await?).into_iter().any(|part| self.is_given_up(part)) {
-                tracing::error!(user = user.0, "the key ranges of a user are not reconciled, because a group is lost");
-            } else {
-                users.push(user);
-            }
+            let parts = self.parts(self.keys_of(user).await?);
+            users.push((user, !parts.iter().any(|part| self.is_given_up(part.first))));
         }
         Ok(users)
     }
 
-    /// Delivers all messages of a user, makes the numbers of each link agree, and ends all renames.
+    /// Delivers all messages between the remaining keys of a user, and makes the numbers of each link agree.
     async fn settle_messages(&self, user: UserId) -> Result<()> {
-        let keys = self.read_keys(user, |_, owner| Ok(owner)).await?;
+        let keys = self.remaining_keys(user).await?;
         // The only new messages are the results of renames, which cause no further ones.
         for _ in 0..2 {
             for owner in &keys {
                 self.deliver_from(*owner).await?;
             }
         }
-        for (owner, links) in self.read_keys(user, |view, owner| Ok((owner, query::links(view, owner)?))).await? {
-            for (peer, _) in links {
+        // A delivery may have given a key its first record.
+        for owner in self.remaining_keys(user).await? {
+            for (peer, _) in self.remaining_links(owner).await? {
                 self.skip_lost_numbers(peer, owner).await?;
             }
         }
+        Ok(())
+    }
+
+    async fn remaining_links(&self, owner: OwnerKey) -> Result<Vec<(OwnerKey, LinkRecord)>> {
+        let mut links = self.read(Route::Owner(owner), move |view| query::links(view, owner)).await?;
+        links.retain(|(peer, _)| !self.is_given_up(*peer));
+        Ok(links)
+    }
+
+    async fn end_renames(&self, user: UserId) -> Result<()> {
         for (space, record) in self.read_keys(user, buckets_under).await?.into_iter().flatten() {
             for _ in 0..record.range.map_or(0, |range| range.locked_names) {
                 self.finish_first_rename(space).await?;
@@ -205,7 +236,7 @@ impl MetadataClient {
     }
 
     async fn deliver_from(&self, from: OwnerKey) -> Result<()> {
-        for (to, link) in self.read(Route::Owner(from), move |view| query::links(view, from)).await? {
+        for (to, link) in self.remaining_links(from).await? {
             if link.has_waiting() {
                 self.deliver_messages(from, to).await?;
             }
@@ -227,11 +258,25 @@ impl MetadataClient {
                 buckets.entry(home).or_default();
             }
         }
+        let lost_since = self.lost_since(user).await?;
         for (home, mut ids) in buckets {
+            // This comes first, because a bucket that has lost a range may be whole after the repairs.
+            if let Some(lost_since) = lost_since {
+                self.repair(round, user.key_of(home), Repair::RollBackMarks { home, lost_since }).await?;
+            }
             ids.insert(home);
             self.reconcile_bucket(round, BucketSpace::for_user(user, home), &ids).await?;
         }
         Ok(())
+    }
+
+    /// Returns the earliest clock from which a group with keys of the user has discarded entries, if any has.
+    async fn lost_since(&self, user: UserId) -> Result<Option<u64>> {
+        let mut clocks = Vec::new();
+        for part in self.parts(self.keys_of(user).await?) {
+            clocks.extend(self.recovery_state(self.group_of(part.first)).await?.lost_since);
+        }
+        Ok(clocks.into_iter().min())
     }
 
     async fn reconcile_bucket(&self, round: u64, home: BucketSpace, ids: &BTreeSet<BucketId>) -> Result<()> {
@@ -327,11 +372,18 @@ impl MetadataClient {
         }
     }
 
-    async fn recount_loans(&self, round: u64, user: UserId) -> Result<()> {
-        let mut recount = Recount::new(self.read_keys(user, |_, owner| Ok(owner)).await?);
+    async fn recount_loans(&self, round: u64, user: UserId, has_all_keys: bool) -> Result<()> {
+        let mut recount = if has_all_keys {
+            Recount::new(self.read_keys(user, |_, owner| Ok(owner)).await?)
+        } else {
+            Recount::of_remaining(self.remaining_keys(user).await?)
+        };
         while let Some(cursor) = recount.next_read() {
             let page = self.read(Route::Owner(cursor.owner), move |view| cursor.read(view, PAGE_REFERENCES)).await?;
             for (owner, counts) in recount.add(page) {
+                if !has_all_keys && self.is_given_up(owner) {
+                    continue;
+                }
                 for counts in counts.chunks(PAGE_REFERENCES) {
                     self.repair(round, owner, Repair::SetLoans(counts.to_vec())).await?;
                 }

@@ -167,7 +167,8 @@ pub async fn execute(
     let survivors: BTreeMap<NodeId, &OpenDisk> = survivors.collect();
     match recovery::plan_for_local_groups(&reports, &lost) {
         Ok(plan) => {
-            if !plan.takeovers.is_empty() && lost != recorded {
+            let may_lose_commits = lost != recorded;
+            if !plan.takeovers.is_empty() && may_lose_commits {
                 for path in survivors.values().map(|disk| disk.data_dir.join(LOSS_MARK)) {
                     private_file::replace(&path, "").with_context(|| format!("write {}", path.display()))?;
                 }
@@ -178,8 +179,12 @@ pub async fn execute(
                 tracing::warn!(%error, "the witness still names the lost disks: do not start with those alone");
             }
             for (node, disk) in &survivors {
-                let taken_over =
-                    recovery::apply(&plan, *node, &disk.engine).await.context("take over from lost disks")?;
+                let applied = if may_lose_commits {
+                    recovery::apply_with_loss(&plan, *node, &disk.engine).await
+                } else {
+                    recovery::apply(&plan, *node, &disk.engine).await
+                };
+                let taken_over = applied.context("take over from lost disks")?;
                 if !taken_over.is_empty() {
                     tracing::warn!(node = node.0, ?lost, groups = taken_over.len(), "the disk goes on alone");
                 }

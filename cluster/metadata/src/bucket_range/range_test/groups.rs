@@ -288,7 +288,7 @@ impl Groups {
     pub(super) fn delivery(&self, from: OwnerKey, to: OwnerKey, limit: usize) -> RangeChange {
         let (link, mut messages) = query::waiting_messages(self.view(from), from, to).unwrap();
         messages.truncate(limit);
-        RangeChange::Deliver { from, first: link.acknowledged + 1, messages }
+        RangeChange::Deliver { from, first: link.acknowledged + 1, messages, are_abandoned: false }
     }
 
     pub(super) fn deliver_all(&mut self) {

@@ -99,12 +99,15 @@ fn a_target_ignores_rows_that_a_recovered_source_sends_again() {
     let source = groups.home.owner;
     let target = groups.home.sibling(split.target).owner;
     groups.step(&split);
-    let RangeChange::Deliver { from, first, messages } = groups.delivery(source, target, usize::MAX) else { panic!() };
+    let RangeChange::Deliver { from, first, messages, .. } = groups.delivery(source, target, usize::MAX) else {
+        panic!()
+    };
     let count = messages.len() as u64;
     let twice = [messages.clone(), messages].concat();
     // A recovered source sends nothing before the reconciliation has begun in all groups.
     groups.change_recovery(&[source, target], RecoveryChange::Begin { round: 1 });
-    let delivered = groups.commit_range(target, RangeChange::Deliver { from, first, messages: twice });
+    let delivered =
+        groups.commit_range(target, RangeChange::Deliver { from, first, messages: twice, are_abandoned: false });
     let through = first + 2 * count - 1;
     assert_eq!(delivered, Outcome::Delivered { through });
     groups.commit_range(source, RangeChange::Acknowledge { to: target, through });

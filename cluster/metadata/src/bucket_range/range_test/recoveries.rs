@@ -144,8 +144,11 @@ impl Groups {
     }
 
     fn recount_loans(&mut self, keys: &[OwnerKey]) {
+        self.run_recount(keys, Recount::new(keys.iter().copied()));
+    }
+
+    fn run_recount(&mut self, keys: &[OwnerKey], mut recount: Recount) {
         self.change_recovery(keys, RecoveryChange::Advance { round: ROUND, stage: Stage::Loans });
-        let mut recount = Recount::new(keys.iter().copied());
         while let Some(cursor) = recount.next_read() {
             let page = cursor.read(self.view(cursor.owner), 2).unwrap();
             for (key, counts) in recount.add(page) {
@@ -262,6 +265,28 @@ fn a_lender_that_has_lost_a_copy_frees_nothing_before_the_loans_are_counted() {
 }
 
 #[test]
+fn a_recount_without_some_keys_adds_lost_loans_and_removes_none() {
+    let mut groups = Groups::new(true);
+    let home = groups.home;
+    let unreadable = groups.split(Edge::Upper, at("t"));
+    groups.split(Edge::Upper, at("m"));
+    groups.put_blob("a");
+    groups.put_blob("b");
+    groups.copy("b", "x");
+    groups.keep_checkpoints();
+    groups.copy("a", "n");
+    groups.discard_entries(0);
+
+    let keys = groups.keys();
+    groups.settle_messages(&keys);
+    groups.run_recount(&keys, Recount::of_remaining(keys.iter().copied().filter(|key| *key != unreadable.owner)));
+    groups.delete(home, "a", VersionSelector::Latest);
+    groups.delete(home, "b", VersionSelector::Latest);
+    assert!(groups.group(home.owner).freed.is_empty());
+    assert_eq!(Rows::check(&groups).referenced_blobs().len(), 2);
+}
+
+#[test]
 fn a_home_that_has_lost_its_first_move_is_not_deleted_and_expires_nothing() {
     let mut groups = Groups::new(true);
     let home = groups.home;
@@ -283,7 +308,7 @@ fn the_return_of_an_unknown_loan_stops_a_group_unless_entries_were_discarded() {
     let loan = ReturnedLoan { content: NewContent::in_volume(blob, 100, 10).content, bytes: 100, is_kept: false };
     let level = groups.group(home.owner).level;
     let messages = vec![MessageRecord { clock: 0, message: Message::Loans(vec![loan]) }.to_bytes_at(level)];
-    let deliver = RangeChange::Deliver { from: upper.owner, first: 1, messages };
+    let deliver = RangeChange::Deliver { from: upper.owner, first: 1, messages, are_abandoned: false };
 
     let command = groups.command(home.owner, OwnerChange::ChangeRange(deliver.clone()));
     let view = groups.view(home.owner);

@@ -68,12 +68,19 @@ pub struct Recount {
     cursors: BTreeSet<Cursor>,
     /// The records of the blobs that some key has not been read up to.
     open: BTreeMap<BlobId, Vec<(OwnerKey, ReferenceRecord)>>,
+    has_all_keys: bool,
 }
 
 impl Recount {
     pub fn new(keys: impl IntoIterator<Item = OwnerKey>) -> Self {
         let cursors = keys.into_iter().map(|owner| Cursor { from: Vec::new(), owner }).collect();
-        Self { cursors, open: BTreeMap::new() }
+        Self { cursors, open: BTreeMap::new(), has_all_keys: true }
+    }
+
+    /// Like `new`, for a user whose other keys cannot be read. These may have borrowed any blob, so the key in the id of
+    /// a blob never gets fewer loans.
+    pub fn of_remaining(keys: impl IntoIterator<Item = OwnerKey>) -> Self {
+        Self { has_all_keys: false, ..Self::new(keys) }
     }
 
     /// Returns what to read next, which must then be passed to `add`.
@@ -103,6 +110,9 @@ impl Recount {
                 if reference.lent > 0 || reference.lender != Some(blob.owner()) {
                     corrections.entry(key).or_default().push(LoanCount { blob, lent: 0 });
                 }
+            }
+            if !self.has_all_keys {
+                borrowers = borrowers.max(at_owner.lent);
             }
             if at_owner.lent != borrowers || at_owner.lender.is_some() {
                 corrections.entry(blob.owner()).or_default().push(LoanCount { blob, lent: borrowers });

@@ -82,6 +82,23 @@ pub fn change_marks(
     Ok(Outcome::Done)
 }
 
+/// Forgets the received marks, so that their senders repair everything, and has the destinations told of the loss. An
+/// undivided bucket needs neither, because it has lost its marks together with its versions.
+pub(crate) fn roll_back(bucket: &mut BucketDraft<'_, '_>, lost_since: u64) -> Result<()> {
+    let Some(mut record) = bucket.draft.get::<MarksRecord>(&bucket.space.marks())? else { return Ok(()) };
+    if !is_divided(bucket) {
+        return Ok(());
+    }
+    record.received.clear();
+    for (_, marks) in &mut record.sent {
+        marks.lost_since = Some(marks.lost_since.map_or(lost_since, |known| known.min(lost_since)));
+        // Its confirmation would clear `lost_since`, although it may have been sent without.
+        marks.pending = None;
+    }
+    bucket.draft.put(bucket.space.marks(), &record);
+    Ok(())
+}
+
 fn is_divided(bucket: &BucketDraft<'_, '_>) -> bool {
     bucket.record.range.as_ref().is_some_and(|range| !range.is_whole())
 }

@@ -126,7 +126,7 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    pub(super) fn enqueue_for_mirror(&mut self, mirror: DestinationId, key: &str, removed: VersionId) -> Result<()> {
+    pub(crate) fn enqueue_for_mirror(&mut self, mirror: DestinationId, key: &str, removed: VersionId) -> Result<()> {
         let space = self.space;
         let latest =
             object::query::version(self.draft.view(), space.owner, space.bucket, key, VersionSelector::Latest)?;

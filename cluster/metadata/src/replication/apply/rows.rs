@@ -307,7 +307,7 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
     Ok(Outcome::Refilled { more })
 }
 
-/// Decides which versions a refill adds to the outbox.
+/// Decides which versions a refill adds to the outbox of a destination that is no mirror.
 pub(crate) struct RefillPlan {
     destination: DestinationId,
     with_replicas: bool,
@@ -337,7 +337,7 @@ impl RefillPlan {
             Some((range, rules)) if rules.sends_to(self.destination, key, &record.kind) => {
                 repair_row(bucket, rules, key, record, *range)
             }
-            None if is_wanted(bucket, self.destination, key, record, self.with_replicas)? => {
+            None if is_wanted(bucket, self.destination, key, record, self.with_replicas) => {
                 Some(NewOutboxRow::for_version(bucket.draft.next_clock()))
             }
             Some(_) | None => None,
@@ -356,11 +356,8 @@ fn is_wanted(
     key: &str,
     record: &VersionRecord,
     with_replicas: bool,
-) -> Result<bool> {
-    let Some(rules) = &bucket.rules else { return Ok(false) };
-    if rules.mirror(destination).is_some() {
-        return mirror::is_sent(bucket.draft.view(), bucket.space, rules, destination, key, record);
-    }
+) -> bool {
+    let Some(rules) = &bucket.rules else { return false };
     let came_from_elsewhere = matches!(record.replication.state, ReplicationState::Replica { .. });
-    Ok((with_replicas || !came_from_elsewhere) && rules.sends_to(destination, key, &record.kind))
+    (with_replicas || !came_from_elsewhere) && rules.sends_to(destination, key, &record.kind)
 }

@@ -5,10 +5,15 @@ use std::collections::BTreeSet;
 use onggi_types::format::Level;
 
 use super::{FIRST, Nodes, SMALL, TestBucket, large, stop_all};
+use crate::client::Route;
 use crate::id::{BucketId, GroupId, UserId};
 use crate::metadata::bucket_range::recovery::RecoveryState;
 use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove};
+use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::replication::marks::{Mark, MarkChange, MarkSource};
+use crate::metadata::replication::{self, Destination};
 use crate::raft::StoredReplica;
 use crate::recovery::{self, Plan, Takeover};
 use crate::testing::until;
@@ -76,6 +81,47 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let blob = bucket.blob_of("x").await;
     bucket.delete("x").await;
     until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
+    stop_all(nodes).await;
+}
+
+/// The marks survive in the home, whichever range has lost versions.
+#[tokio::test(flavor = "multi_thread")]
+async fn other_regions_see_a_rollback_of_a_divided_bucket_after_a_recovery() {
+    let mut nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.put("x", &SMALL).await;
+    let upper = bucket.split("m").await;
+    let other = Destination { region: "there".to_owned(), bucket: "b".to_owned() };
+    let source = MarkSource { name: other.clone(), user: UserId::ROOT, bucket: BucketId(1) };
+    let metadata = bucket.cluster.metadata();
+    for change in [
+        MarkChange::ReceiveMark {
+            source,
+            expected: 0,
+            mark: Mark { sequence: 7, complete_before: 5 },
+            lost_since: None,
+        },
+        MarkChange::ProposeMark { destination: other.clone(), delivered: Vec::new() },
+    ] {
+        let change = OwnerChange::ChangeMarks { bucket: home.bucket, change };
+        assert_eq!(metadata.commit(Change::Owner { owner: home.owner, change }).await.unwrap(), Outcome::Done);
+    }
+    let group = metadata.group_of(upper.owner);
+    drop((bucket, metadata));
+
+    recover(&mut nodes, group).await;
+    let metadata = nodes.on(FIRST).metadata();
+    until("the cluster is reconciled", async || {
+        metadata.recovery_state(GroupId::SYSTEM).await.unwrap().round > 0 && metadata.check_reconciled().await.is_ok()
+    })
+    .await;
+    let marks =
+        metadata.read(Route::Owner(home.owner), move |view| replication::query::marks(view, home)).await.unwrap();
+    assert_eq!(marks.received, []);
+    assert!(marks.sent_to(&other).lost_since.is_some_and(|clock| clock > 0), "{marks:?}");
+    assert_eq!(metadata.recovery_state(group).await.unwrap().lost_since, None, "the next round would repeat it");
+    drop(metadata);
     stop_all(nodes).await;
 }
 
