@@ -4,7 +4,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 
 use onggi_admin::message::Users;
-use onggi_admin::message::lost::{DeclareLost, LostItem, LostPage};
+use onggi_admin::message::backup::key_range_text;
+use onggi_admin::message::lost::{DeclareLost, KEY_RANGE, LostItem, LostPage};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
 use onggi_cli_support::store::with_retries;
@@ -83,7 +84,12 @@ async fn collect_for_user(client: &AdminClient, user: u64, lost: &mut Vec<LostIt
 
 fn row(item: &LostItem) -> Vec<String> {
     let kind = item.version.as_ref().map_or(item.kind.clone(), |version| format!("version {version}"));
+    let (size, name) = if item.kind == KEY_RANGE {
+        ("unknown".to_owned(), key_range_text(&item.name, item.to.as_deref()))
+    } else {
+        (output::bytes(item.bytes), item.name.clone())
+    };
     // Object names must not be able to control the terminal.
-    let name = item.name.replace(char::is_control, "\u{fffd}");
-    vec![item.user.clone(), item.bucket.clone(), kind, output::bytes(item.bytes), name]
+    let name = name.replace(char::is_control, "\u{fffd}");
+    vec![item.user.clone(), item.bucket.clone(), kind, size, name]
 }

@@ -27,8 +27,8 @@ use onggi_types::format::Record;
 use parking_lot::Mutex;
 
 use crate::repository::{
-    Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, external_bodies_in, pieces,
-    unfetched_buckets_in,
+    Damaged, FORMAT, FORMAT_WITH_MISSING_USERS, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe,
+    external_bodies_in, pieces, unfetched_buckets_in,
 };
 use crate::{JOBS, Job, archived};
 
@@ -51,6 +51,11 @@ pub struct Options {
     #[arg(long)]
     take_over: bool,
 }
+
+/// Marks an error of the cluster while it sends packs, as opposed to an error of the backup location.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster did not deliver the records")]
+struct Undelivered;
 
 /// The packs of one user that the backup location already has.
 #[derive(Default)]
@@ -84,6 +89,7 @@ impl Job<'_> {
             // If the level has risen meanwhile, the packs may have records that a cluster at the earlier level cannot read.
             snapshot.level = snapshot.level.max(current.level);
             self.repository.put_snapshot(&snapshot).await?;
+            self.report.missing_users(&snapshot);
             self.report.waiting_bodies(&snapshot);
             // No backups are deleted if data is lost, because an older backup may be the only one that has it.
             if let Some(keep) = options.keep
@@ -134,7 +140,8 @@ impl Job<'_> {
             },
         }
         let (accounts, users) = self.accounts_and_owners(known_packs, is_full).await?;
-        Ok(Snapshot { format: FORMAT, time_ms, cluster, founded_ms, release, level, master_key_check, accounts, users })
+        let format = if users.iter().any(|user| user.failure.is_some()) { FORMAT_WITH_MISSING_USERS } else { FORMAT };
+        Ok(Snapshot { format, time_ms, cluster, founded_ms, release, level, master_key_check, accounts, users })
     }
 
     /// Copies the accounts, then their owners, and repeats that until the accounts have exactly the owners that were
@@ -165,27 +172,31 @@ impl Job<'_> {
             if owners.is_empty() || is_last_pass {
                 // If owners keep being created, the new owners of the last pass are backed up in their initial, empty
                 // state.
-                for (id, Owner { name, is_space }) in owners {
-                    copied.push(UserPacks {
-                        id,
-                        name,
-                        is_space,
-                        packs: Vec::new(),
-                        lost: Vec::new(),
-                        archived: BTreeSet::new(),
-                        waiting_bodies: 0,
-                        unfetched_buckets: BTreeSet::new(),
-                    });
-                }
+                copied.extend(owners.into_iter().map(|(id, owner)| UserPacks::empty(id, owner)));
                 return Ok((accounts, copied));
             }
             for (id, owner) in owners {
                 let packs = known_packs.remove(&id).into_iter().flatten().collect();
                 let stored = Stored { packs, is_full, ..Stored::default() };
-                copied.push(self.user(id, &owner, stored).await.with_context(|| format!("user {}", owner.name))?);
+                copied.push(self.user_or_failure(id, owner, stored).await?);
             }
         }
         Err(anyhow::anyhow!("users were still being deleted after {PASSES_MAX} attempts: try again later"))
+    }
+
+    /// Copies a user, or records why the cluster cannot read the user, so that a lost group does not stop the backup
+    /// of all others.
+    async fn user_or_failure(&self, id: u64, owner: Owner, stored: Stored) -> Result<UserPacks> {
+        let error = match self.user(id, &owner, stored).await {
+            Ok(user) => return Ok(user),
+            Err(error) => error,
+        };
+        // If the cluster does not answer at all, every other user would fail too.
+        if error.is::<Undelivered>() && self.source().await.is_ok() {
+            Ok(UserPacks { failure: Some(format!("{error:#}")), ..UserPacks::empty(id, owner) })
+        } else {
+            Err(error.context(format!("user {}", owner.name)))
+        }
     }
 
     async fn user(&self, id: u64, owner: &Owner, stored: Stored) -> Result<UserPacks> {
@@ -227,6 +238,7 @@ impl Job<'_> {
                     archived,
                     waiting_bodies,
                     unfetched_buckets,
+                    failure: None,
                 });
             }
             copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
@@ -252,8 +264,9 @@ impl Job<'_> {
 
     async fn packs_once(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
         let known: Vec<u8> = stored.lock().packs.iter().flat_map(hex::decode).flatten().collect();
-        let body =
-            with_timeout(self.admin.stream(Method::POST, &format!("/backup/packs{query}"), whole(known))).await??;
+        let path = format!("/backup/packs{query}");
+        let answer = with_timeout(self.admin.stream(Method::POST, &path, whole(known))).await;
+        let body = answer.and_then(|body| body).context(Undelivered)?;
         let frames = stream::try_unfold((body, BytesMut::new()), async |(mut body, mut buffer)| {
             let mut head = self.read_exact(&mut body, &mut buffer, PACK_HEAD_BYTES).await?;
             let name = head.split_to(32);
@@ -295,11 +308,14 @@ impl Job<'_> {
 
     async fn read_exact(&self, body: &mut Incoming, buffer: &mut BytesMut, bytes: usize) -> Result<Bytes> {
         while buffer.len() < bytes {
-            let frame = with_timeout(body.frame()).await?.ok_or_else(|| Broken("the records broke off".into()))?;
-            buffer
-                .extend_from_slice(&frame.map_err(|error| self.admin.broken(&error))?.into_data().unwrap_or_default());
+            buffer.extend_from_slice(&self.read_frame(body).await.context(Undelivered)?);
         }
         Ok(buffer.split_to(bytes).freeze())
+    }
+
+    async fn read_frame(&self, body: &mut Incoming) -> Result<Bytes> {
+        let frame = with_timeout(body.frame()).await?.ok_or_else(|| Broken("the records broke off".into()))?;
+        Ok(frame.map_err(|error| self.admin.broken(&error))?.into_data().unwrap_or_default())
     }
 
     /// Copies the blobs, and returns the names of those that the cluster cannot deliver and the backup location lacks.
@@ -388,3 +404,6 @@ async fn with_timeout<T>(answer: impl Future<Output = T>) -> Result<T> {
     let silent = |_| Broken(format!("the server sent nothing for {} s", SILENCE_MAX.as_secs())).into();
     tokio::time::timeout(SILENCE_MAX, answer).await.map_err(silent)
 }
+
+#[cfg(test)]
+mod create_test;

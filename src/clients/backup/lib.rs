@@ -129,10 +129,12 @@ async fn list(repository: &Repository, json: bool) -> Result<()> {
         let Snapshot { cluster, release, users, .. } = repository.snapshot(&name).await?;
         let lost: usize = users.iter().map(|user| user.lost.len()).sum();
         let spaces = users.iter().filter(|user| user.is_space).count();
+        let missing = users.iter().filter(|user| user.failure.is_some()).count();
         let users = users.len() - spaces;
-        backups.push(
-            json!({ "name": name, "cluster": cluster, "release": release, "users": users, "spaces": spaces, "lost": lost }),
-        );
+        backups.push(json!({
+            "name": name, "cluster": cluster, "release": release, "users": users, "spaces": spaces, "lost": lost,
+            "missing_users": missing,
+        }));
     }
     if json {
         return output::print_json(&json!({ "backups": backups }));
@@ -140,12 +142,12 @@ async fn list(repository: &Repository, json: bool) -> Result<()> {
     ensure!(!backups.is_empty(), "there is no complete backup in this place");
     let cell = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |backup: &serde_json::Value| {
-        ["name", "cluster", "release", "users", "lost", "spaces"].map(|key| cell(&backup[key])).into()
+        ["name", "cluster", "release", "users", "lost", "spaces", "missing_users"].map(|key| cell(&backup[key])).into()
     };
     print!(
         "{}",
         output::table(
-            &["NAME", "CLUSTER", "RELEASE", "USERS", "LOST", "SPACES"],
+            &["NAME", "CLUSTER", "RELEASE", "USERS", "LOST", "SPACES", "MISSING USERS"],
             &backups.iter().map(row).collect::<Vec<_>>()
         )
     );
@@ -161,6 +163,7 @@ async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) ->
         }
         Ok(())
     };
+    report.missing_users(snapshot);
     let per_user = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..], &user.archived));
     let none = BTreeSet::new();
     for (user, packs, lost, archived) in per_user.chain([("accounts", &snapshot.accounts, &[][..], &none)]) {
@@ -250,6 +253,15 @@ impl Report {
         counts.problem_count += 1;
         if counts.problems.len() < LISTED_MAX {
             counts.problems.push(text);
+        }
+    }
+
+    /// Reports the users and team spaces whose records a backup lacks.
+    fn missing_users(&self, snapshot: &Snapshot) {
+        for user in &snapshot.users {
+            if let Some(failure) = &user.failure {
+                self.problem(format!("{}: the backup lacks all buckets and files, because {failure}", user.name));
+            }
         }
     }
 

@@ -28,6 +28,9 @@ use crate::JOBS;
 use crate::location::{BackupLocation, PART};
 
 pub const FORMAT: u32 = 1;
+/// The format of a snapshot that lacks a user. Earlier releases must refuse it, because they would restore that user as
+/// empty and report no problem.
+pub const FORMAT_WITH_MISSING_USERS: u32 = 2;
 const RECORDS: &str = "records";
 const PAYLOADS: &str = "small";
 const PIECES: &str = "large";
@@ -53,7 +56,7 @@ pub struct Snapshot {
     pub users: Vec<UserPacks>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct UserPacks {
     pub id: u64,
     pub name: String,
@@ -71,12 +74,19 @@ pub struct UserPacks {
     /// The buckets whose objects were not all fetched from their sources yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unfetched_buckets: BTreeSet<String>,
+    /// Why the records could not be read. The backup then has only the account of this user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 impl UserPacks {
-    /// Returns whether the backup has all bytes that the packs refer to, except the bodies that are left out.
+    pub fn empty(id: u64, owner: Owner) -> Self {
+        Self { id, name: owner.name, is_space: owner.is_space, ..Self::default() }
+    }
+
+    /// Returns whether the backup has the packs and all bytes that they refer to, except the bodies that are left out.
     pub fn is_complete(&self) -> bool {
-        self.lost.is_empty() && self.waiting_bodies == 0 && self.unfetched_buckets.is_empty()
+        self.failure.is_none() && self.lost.is_empty() && self.waiting_bodies == 0 && self.unfetched_buckets.is_empty()
     }
 
     /// Returns whether a later backup may skip these packs. It needs an archived blob once the restored copy has expired,
@@ -254,7 +264,11 @@ impl Repository {
         let file = self.get(format!("{SNAPSHOTS}/{name}.json")).await?;
         let newer = || anyhow!("the backup {name} was made by a later release: install that");
         let snapshot: Snapshot = serde_json::from_slice(&file).with_context(newer)?;
-        if snapshot.format > FORMAT || snapshot.level > LEVEL.0 { Err(newer()) } else { Ok(snapshot) }
+        if snapshot.format > FORMAT_WITH_MISSING_USERS || snapshot.level > LEVEL.0 {
+            Err(newer())
+        } else {
+            Ok(snapshot)
+        }
     }
 
     pub async fn latest(&self, prefix: &str) -> Result<Snapshot> {
@@ -271,25 +285,32 @@ impl Repository {
         self.location.sync().await
     }
 
-    /// Deletes all but the `latest` backups, and then the files that the remaining backups do not need. Returns the
-    /// number of deleted backups.
+    /// Deletes the backups before the `latest` complete ones, and then the files that the remaining backups do not need.
+    /// Incomplete backups do not count, because those of a long outage would push out all that have the lost data.
+    /// Returns the number of deleted backups.
     pub async fn prune(&self, latest: usize) -> Result<usize> {
-        let names = self.names().await?;
-        let (old, kept) = names.split_at(names.len().saturating_sub(latest));
-        if old.is_empty() {
+        let mut old = self.names().await?;
+        if old.len() <= latest {
             return Ok(0);
         }
         let mut packs = HashSet::new();
-        let mut blobs = HashSet::new();
-        for name in kept {
-            let Snapshot { accounts, users, .. } = self.snapshot(name).await?;
+        let mut complete = 0;
+        while complete < latest
+            && let Some(name) = old.pop()
+        {
+            let Snapshot { accounts, users, .. } = self.snapshot(&name).await?;
+            complete += usize::from(users.iter().all(UserPacks::is_complete));
             packs.extend(users.into_iter().flat_map(|user| user.packs).chain(accounts));
         }
+        if old.is_empty() {
+            return Ok(0);
+        }
+        let mut blobs = HashSet::new();
         let mut pack_blobs = stream::iter(&packs).map(|pack| self.pack_blobs(pack)).buffer_unordered(JOBS);
         while let Some(referenced) = pack_blobs.try_next().await? {
             blobs.extend(referenced.iter().map(|(layout, _)| blob_name(layout)));
         }
-        for name in old {
+        for name in &old {
             self.location.delete(&format!("{SNAPSHOTS}/{name}.json")).await?;
         }
         self.location.sync().await?;

@@ -14,7 +14,7 @@ use futures::{SinkExt, StreamExt, TryStreamExt, stream};
 use http::Method;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use onggi_admin_wire::message::backup::{BackupSource, RestoreBegun, blob_text};
+use onggi_admin_wire::message::backup::{BackupSource, MissingRange, RestoreBegun, blob_text, key_range_text};
 use onggi_cli_support::https::BoxError;
 use onggi_cli_support::store::with_retries;
 use onggi_metadata::backup::ReferencedBlob;
@@ -22,7 +22,7 @@ use onggi_metadata::backup::ReferencedBlob;
 use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
 use crate::{JOBS, Job, report_missing_spaces};
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Options {
     /// Restore although the master key is lost. Access keys are not restored, and encrypted objects stay unreadable
     #[arg(long)]
@@ -30,6 +30,9 @@ pub struct Options {
     /// Continue even if the data of some objects is damaged in the backup; those objects will be unreadable
     #[arg(long)]
     skip_damaged: bool,
+    /// Restore a backup that lacks the buckets and files of some users
+    #[arg(long)]
+    pub(crate) allow_missing_users: bool,
 }
 
 impl Job<'_> {
@@ -50,6 +53,14 @@ impl Job<'_> {
             // The packs are verified first, because once a restore has begun, no other backup can be restored into this
             // cluster.
             None => {
+                if let Some(user) = snapshot.users.iter().find(|user| user.failure.is_some()) {
+                    ensure!(
+                        options.allow_missing_users,
+                        "this backup lacks the buckets and files of {}: choose an earlier one with --at (`onggi admin backup \
+                         list` counts the missing users of each), or add --allow-missing-users",
+                        user.name
+                    );
+                }
                 let packs = snapshot.users.iter().flat_map(|user| &user.packs).chain(&snapshot.accounts);
                 let verify = async |pack: &String| self.repository.pack_files(pack).await.map(drop);
                 stream::iter(packs).map(Ok).try_for_each_concurrent(JOBS, &verify).await?;
@@ -62,6 +73,7 @@ impl Job<'_> {
                 );
             }
         }
+        self.report.missing_users(snapshot);
         report_missing_spaces(&self.repository, snapshot, self.report).await?;
         let base = format!("/restores/{}", snapshot.time_ms);
         let begun: RestoreBegun = serde_json::from_slice(&self.call(Method::PUT, &base, Bytes::new()).await?)?;
@@ -85,11 +97,25 @@ impl Job<'_> {
                 self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {reason}", user.name));
             }
         }
+        self.report_missing_ranges().await?;
         match self.call(Method::DELETE, &base, Bytes::new()).await {
             // The restore has finished, and only the response was lost.
             Err(_) if self.admin.get::<BackupSource>("/backup").await?.restoring_ms.is_none() => Ok(()),
             finished => finished.map(drop),
         }
+    }
+
+    /// Call it after the names of all buckets are restored, and before the restore is finished.
+    async fn report_missing_ranges(&self) -> Result<()> {
+        let target = with_retries(0, async || self.admin.get::<BackupSource>("/backup").await).await?;
+        for MissingRange { bucket, from, to } in target.missing_ranges {
+            self.report.problem(format!(
+                "the backup lacks the objects of the bucket {bucket} {}, because its cluster had lost their key range: \
+                 an older backup may have them",
+                key_range_text(&from, to.as_deref())
+            ));
+        }
+        Ok(())
     }
 
     async fn put_packs(&self, path: &str, packs: &[String], jobs: usize) -> Result<()> {

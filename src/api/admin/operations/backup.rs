@@ -10,7 +10,7 @@ use axum::extract::{Path, Query, State};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
-use onggi_cluster::backup::{NextPack, PackName};
+use onggi_cluster::backup::{MissingNames, NextPack, PackName};
 use onggi_cluster::id::{BlobId, UserId};
 use onggi_cluster::metadata::backup::{Pack, PackPayloads, ReferencedBlob};
 use onggi_cluster::metadata::master_keys;
@@ -22,7 +22,9 @@ use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, RestoreBegun, blob_text, parse_blob};
+use crate::message::backup::{
+    BackupSource, MissingRange, PACK_HEAD_BYTES, PIECE_BYTES, RestoreBegun, blob_text, parse_blob,
+};
 use crate::operations::{Subject, wire};
 
 /// The largest request body. It fits the pack names of a terabyte of records.
@@ -98,6 +100,9 @@ async fn read(body: Body) -> Result<Bytes> {
 )]
 pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     let (founded_ms, restoring_ms) = api.services.backups.state().await?;
+    let missing = api.services.backups.missing_names().await?;
+    let missing_range = |MissingNames { bucket, names }| MissingRange { bucket, from: names.from, to: names.to };
+    let missing_ranges = missing.into_iter().map(missing_range).collect();
     let keys = &api.services.master_keys;
     let check = |key| hex::encode(master_keys::fingerprint(&key));
     Ok(Json(BackupSource {
@@ -108,6 +113,7 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
         level: api.services.backups.level().await?.0,
         master_key_check: check(keys.newest().0),
         known_key_checks: keys.all().into_iter().map(check).collect(),
+        missing_ranges,
     }))
 }
 

@@ -13,7 +13,7 @@ use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::Users;
 use crate::message::backup::{blob_text, parse_blob};
-use crate::message::lost::{DeclareLost, LostItem, LostPage, NextDeclareLost};
+use crate::message::lost::{DeclareLost, KEY_RANGE, LostItem, LostPage, NextDeclareLost};
 use crate::operations::{Subject, wire};
 
 pub fn subject() -> Subject {
@@ -53,14 +53,15 @@ pub async fn list(State(api): State<AdminApi>, Query(page): Query<Page>) -> Resu
     let user = api.services.identity.user(UserId(page.user)).await?;
     let (lost, next) = api.services.losses.page(user.id, from).await?;
     let item = |LostContent { bucket, name, kind, bytes }| {
-        let (kind, version) = match kind {
-            LostKind::Object => ("object", None),
-            LostKind::OlderVersion(id) => ("older version", Some(id)),
-            LostKind::File => ("file", None),
-            LostKind::OlderRevision => ("older revision", None),
-            LostKind::InTrash => ("in the trash", None),
+        let (kind, version, to) = match kind {
+            LostKind::Object => ("object", None, None),
+            LostKind::OlderVersion(id) => ("older version", Some(id), None),
+            LostKind::File => ("file", None, None),
+            LostKind::OlderRevision => ("older revision", None, None),
+            LostKind::InTrash => ("in the trash", None, None),
+            LostKind::KeyRange { to } => (KEY_RANGE, None, to),
         };
-        LostItem { user: user.name.clone(), bucket, name, kind: kind.into(), version, bytes }
+        LostItem { user: user.name.clone(), bucket, name, kind: kind.into(), version, to, bytes }
     };
     Ok(Json(LostPage { lost: lost.into_iter().map(item).collect(), next: next.map(hex::encode) }))
 }

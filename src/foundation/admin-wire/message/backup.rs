@@ -32,6 +32,21 @@ pub struct BackupSource {
     #[serde(default)]
     #[schema(required)]
     pub known_key_checks: Vec<String>,
+    /// During a restore, the key ranges that the backup lacks in the buckets that are restored so far.
+    #[serde(default)]
+    #[schema(required)]
+    pub missing_ranges: Vec<MissingRange>,
+}
+
+/// The objects between two keys, which a backup lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissingRange {
+    pub bucket: String,
+    /// The first key of the range.
+    pub from: String,
+    /// The key before which the range ends, or null if it has no end.
+    #[schema(required)]
+    pub to: Option<String>,
 }
 
 /// The state of a restore.
@@ -39,6 +54,15 @@ pub struct BackupSource {
 pub struct RestoreBegun {
     /// Whether the records of all users are restored, so that only the last steps are left.
     pub has_accounts: bool,
+}
+
+/// Describes the keys from `from` on and before `to`.
+pub fn key_range_text(from: &str, to: Option<&str>) -> String {
+    match to {
+        Some(to) if from.is_empty() => format!("before `{to}`"),
+        Some(to) => format!("from `{from}` to before `{to}`"),
+        None => format!("from `{from}` on"),
+    }
 }
 
 pub fn blob_text(blob: BlobId) -> String {

@@ -5,6 +5,9 @@ use utoipa::ToSchema;
 
 use crate::audit::audited;
 
+/// The `kind` of a `LostItem` that stands for all objects between two keys.
+pub const KEY_RANGE: &str = "key range";
+
 /// One page of the objects and files that cannot be read.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LostPage {
@@ -14,19 +17,23 @@ pub struct LostPage {
     pub next: Option<String>,
 }
 
-/// An object or a file that cannot be read.
+/// An object, a file or a key range that cannot be read.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LostItem {
     /// The name of the owner.
     pub user: String,
     pub bucket: String,
-    /// The key of an object, or the path of a file.
+    /// The key of an object, the path of a file, or the first key of a key range.
     pub name: String,
-    /// One of `object`, `older version`, `file`, `older revision` and `in the trash`.
+    /// One of `object`, `older version`, `file`, `older revision`, `in the trash` and `key range`.
     pub kind: String,
     /// The version ID, if the item is an older version.
     #[schema(required)]
     pub version: Option<String>,
+    /// The key before which a key range ends, or null if it has no end or the item is no key range.
+    #[schema(required)]
+    pub to: Option<String>,
+    /// The size, which is 0 for a key range because its records are lost.
     pub bytes: u64,
 }
 

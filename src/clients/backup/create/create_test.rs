@@ -1,0 +1,162 @@
+//! Tests what the commands report about a backup that lacks a user or a key range, against a mock of the admin API.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+
+use onggi_admin_wire::PATH_PREFIX;
+use onggi_admin_wire::message::backup::PACK_HEAD_BYTES;
+use onggi_cli_support::https::AdminClient;
+use onggi_formats::key_pair::KeyPair;
+use onggi_metadata::account::UserRecord;
+use onggi_metadata::backup::{Pack, PackPayloads, StoredRow};
+use onggi_metadata::id::UserId;
+use onggi_metadata::key::SystemSpace;
+use onggi_types::format::Record;
+use serde_json::json;
+
+use super::Options;
+use crate::location::BackupLocation;
+use crate::repository::{FORMAT, FORMAT_WITH_MISSING_USERS, Repository};
+use crate::{Job, Report, check, restore};
+
+const KEEP_ONE: Options = Options { keep: Some(1), full: false, take_over: false };
+
+/// The state of a mocked cluster with the users `ana` and `bob`.
+#[derive(Clone, Copy, PartialEq)]
+enum Mock {
+    Healthy,
+    AnaIsUnreadable,
+    RangeIsMissing,
+}
+
+impl Mock {
+    /// Returns the status and the body of the response.
+    fn respond(self, method: &str, path: &str) -> (u16, Vec<u8>) {
+        match (method, path) {
+            ("GET", "/backup") => {
+                let gap = json!([{ "bucket": "shelf", "from": "m", "to": "t" }]);
+                let missing = if self == Self::RangeIsMissing { gap } else { json!([]) };
+                let source = json!({
+                    "cluster": "mock", "founded_ms": 1, "release": "1", "level": 2, "master_key_check": "key",
+                    "missing_ranges": missing,
+                });
+                (200, source.to_string().into_bytes())
+            }
+            // A status of 503 has the same result, but only after the pauses between the retries.
+            ("POST", "/backup/packs?user=1") if self == Self::AnaIsUnreadable => (500, Vec::new()),
+            ("POST", _) if path.starts_with("/backup/packs") => (200, pack_of_accounts()),
+            ("POST", _) if path.contains("/buckets") => (200, b"[]".to_vec()),
+            ("PUT", _) => (200, br#"{"has_accounts": false}"#.to_vec()),
+            _ => (200, Vec::new()),
+        }
+    }
+
+    fn serve(self, mut connection: &TcpStream) {
+        let mut reader = BufReader::new(connection);
+        let head: Vec<String> =
+            (&mut reader).lines().map(|line| line.unwrap()).take_while(|line| !line.is_empty()).collect();
+        let Some(request_line) = head.first() else { return };
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+        let mut request_body = vec![0; length.map_or(0, |text| text.parse::<usize>().unwrap())];
+        reader.read_exact(&mut request_body).unwrap();
+        let words: Vec<&str> = request_line.split(' ').collect();
+        let (status, body) = self.respond(words[0], words[1].strip_prefix(PATH_PREFIX).unwrap());
+        let response = format!("HTTP/1.1 {status} Mock\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
+        connection.write_all(&[response.into_bytes(), body].concat()).unwrap();
+    }
+
+    fn job<'a>(self, folder: &Path, report: &'a Report) -> Job<'a> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let admin = AdminClient::on_loopback(listener.local_addr().unwrap(), KeyPair::generate()).unwrap();
+        std::thread::spawn(move || {
+            for connection in listener.incoming() {
+                self.serve(&connection.unwrap());
+            }
+        });
+        Job { admin, repository: Repository::new(BackupLocation::Folder(folder.to_owned())), report }
+    }
+}
+
+/// Returns a response with one pack. It stands for the records of each user too.
+fn pack_of_accounts() -> Vec<u8> {
+    let mut rows = Vec::new();
+    for (id, name) in [(UserId(1), "ana"), (UserId(2), "bob")] {
+        let user =
+            UserRecord { id, name: name.to_owned(), created_ms: 1, enabled: true, admin: false, quota_bytes: None };
+        rows.push(StoredRow { key: SystemSpace.user(id).into(), value: user.to_bytes() });
+    }
+    let records = Pack { rows }.to_bytes();
+    let payloads = PackPayloads::default().to_bytes();
+    let mut response = vec![1_u8; 32];
+    response.extend_from_slice(&(records.len() as u32).to_be_bytes());
+    response.extend_from_slice(&(payloads.len() as u32).to_be_bytes());
+    response.extend_from_slice(&records);
+    response.extend_from_slice(&payloads);
+    response.extend_from_slice(&[0; PACK_HEAD_BYTES]);
+    response
+}
+
+/// Returns a path for a folder that the first backup creates.
+fn new_folder() -> PathBuf {
+    std::env::temp_dir().join(format!("onggi-backup-test-{:016x}", rand::random::<u64>()))
+}
+
+/// Checks that one problem was reported since the last call, and that it begins with `start`.
+#[track_caller]
+fn assert_problem(report: &Report, start: &str) {
+    let problems = std::mem::take(&mut report.counts.lock().problems);
+    assert!(problems.len() == 1 && problems[0].starts_with(start), "{problems:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_user_does_not_stop_the_backup_of_the_others() {
+    let folder = new_folder();
+    let report = Report::default();
+    let complete = Mock::Healthy.job(&folder, &report).create(KEEP_ONE).await.unwrap();
+    let job = Mock::AnaIsUnreadable.job(&folder, &report);
+    let incomplete = job.create(KEEP_ONE).await.unwrap();
+    let problem = "ana: the backup lacks all buckets and files";
+    assert_problem(&report, problem);
+    assert_eq!(job.repository.names().await.unwrap(), [complete.as_str(), incomplete.as_str()]);
+    assert_eq!(job.repository.snapshot(&complete).await.unwrap().format, FORMAT);
+
+    let snapshot = job.repository.snapshot(&incomplete).await.unwrap();
+    assert_eq!(snapshot.format, FORMAT_WITH_MISSING_USERS);
+    let packs: Vec<(&str, usize)> = snapshot.users.iter().map(|user| (user.name.as_str(), user.packs.len())).collect();
+    assert_eq!(packs, [("ana", 0), ("bob", 1)]);
+    check(&job.repository, &snapshot, &report).await.unwrap();
+    assert_problem(&report, problem);
+    let mut options = restore::Options::default();
+    let refusal = job.restore(&snapshot, options).await.unwrap_err().to_string();
+    assert!(refusal.starts_with("this backup lacks the buckets and files of ana"), "{refusal}");
+    options.allow_missing_users = true;
+    job.restore(&snapshot, options).await.unwrap();
+    assert_problem(&report, problem);
+    std::fs::remove_dir_all(&folder).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn incomplete_backups_do_not_push_out_a_complete_one() {
+    let folder = new_folder();
+    let report = Report::default();
+    let mut names = Vec::new();
+    for mock in [Mock::Healthy, Mock::Healthy, Mock::AnaIsUnreadable, Mock::Healthy] {
+        names.push(mock.job(&folder, &report).create(Options { keep: Some(2), ..KEEP_ONE }).await.unwrap());
+    }
+    let job = Mock::Healthy.job(&folder, &report);
+    assert_eq!(job.repository.names().await.unwrap(), names[1..]);
+    std::fs::remove_dir_all(&folder).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_the_key_range_that_the_backup_lacks() {
+    let folder = new_folder();
+    let report = Report::default();
+    let name = Mock::Healthy.job(&folder, &report).create(KEEP_ONE).await.unwrap();
+    let job = Mock::RangeIsMissing.job(&folder, &report);
+    let snapshot = job.repository.snapshot(&name).await.unwrap();
+    job.restore(&snapshot, restore::Options::default()).await.unwrap();
+    assert_problem(&report, "the backup lacks the objects of the bucket shelf from `m` to before `t`");
+    std::fs::remove_dir_all(&folder).unwrap();
+}
