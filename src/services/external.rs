@@ -150,19 +150,38 @@ impl ExternalService {
     }
 
     /// Returns the totals of all buckets of a user. A deleted bucket counts until its records are cleared. A body that is
-    /// left out may be miscounted while it moves between key ranges, but the totals are zero only if no body is left.
+    /// left out may be miscounted while it moves between key ranges. The totals are zero only if no body is left, provided
+    /// that `check_reconciled` has passed before. Bodies at the source of a bucket do not count.
     pub async fn totals(&self, user: UserId) -> Result<ExternalTotals> {
         let by_key = self.metadata.read_keys(user, query::totals).await?;
         let mut totals = by_key.into_iter().fold(ExternalTotals::default(), ExternalTotals::plus);
         if totals == ExternalTotals::default() {
             // Unlike a walk over owner keys, a walk over names cannot miss a body that moves.
             for (owner, home, _) in self.metadata.read_system(bucket_range::query::maps).await? {
-                if owner == user && !self.page(BucketSpace::for_user(user, home), None, 1).await?.is_empty() {
-                    totals.left_out += 1;
+                if owner == user {
+                    totals = totals.plus(self.first_totals(BucketSpace::for_user(user, home)).await?);
                 }
             }
         }
         Ok(totals)
+    }
+
+    /// Walks the key ranges of a bucket by their names, with one read each. Returns the first totals that are not zero.
+    async fn first_totals(&self, bucket: BucketSpace) -> Result<ExternalTotals> {
+        let mut position = String::new();
+        loop {
+            let read = self.metadata.read_name(bucket.into(), &position, |view, owner, _| query::totals(view, owner));
+            let Some(in_range) = read.await? else { return Ok(ExternalTotals::default()) };
+            match in_range.names().and_then(|names| names.to) {
+                Some(end) if in_range.found == ExternalTotals::default() => position = end,
+                _ => return Ok(in_range.found),
+            }
+        }
+    }
+
+    /// Fails until the key ranges are reconciled after a recovery, and while any group is unreadable.
+    pub async fn check_reconciled(&self) -> Result<()> {
+        self.metadata.check_reconciled().await
     }
 }
 

@@ -248,6 +248,11 @@ impl MetadataAccess {
         Ok(self.client.share_settings(home).await?)
     }
 
+    /// Fails until the key ranges are reconciled after a recovery, and while any group is unreadable.
+    pub async fn check_reconciled(&self) -> Result<()> {
+        Ok(self.client.check_reconciled().await?)
+    }
+
     /// Returns when no machine has cached settings from before the call. Boxed, because few commits need it.
     fn expire_cached_settings(&self) -> BoxFuture<'_, ()> {
         let other_machines = if self.client.has_other_machines() { self.machines.as_ref() } else { None };

@@ -61,7 +61,11 @@ def bodies(disk):
 
 
 def wait_for_copy(disk):
-    wait_until("all bodies are copied", lambda: bodies(disk)["waiting"] == 0)
+    def is_copied():
+        counted = bodies(disk)
+        return counted["waiting"] == 0 and not counted.get("is_in_doubt")
+
+    wait_until("all bodies are copied", is_copied)
 
 
 def failure(start, bucket, key):

@@ -91,7 +91,8 @@ impl Extension for Endpoints {
     fn copy_external_bodies<'a>(&'a self, node: CopyContext<'a>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             if let Some(takeover) = &self.setup.takeover {
-                futures::future::join(takeover.copy_bodies(&node), takeover.free_as_copied(&node)).await;
+                let watch = takeover.watch_removed_disks(node.services);
+                futures::future::join3(takeover.copy_bodies(&node), takeover.free_as_copied(&node), watch).await;
             }
         })
     }

@@ -251,8 +251,7 @@ impl Takeover {
 
     /// Returns whether versions may still be read from MinIO's objects on this tier.
     pub fn needs_tier(&self, name: &str) -> bool {
-        let state = self.state.lock();
-        state.record.as_ref().is_some_and(|record| record.waiting().is_some() && record.tiers.contains(name))
+        self.state.lock().record.as_ref().is_some_and(|record| record.needs_tier(name))
     }
 
     /// Records a key whose copy another host could not verify.
@@ -302,6 +301,7 @@ impl Takeover {
         }
         warnings.extend(self.freeing.lock().warnings());
         warnings.extend(record.check_history(&self.directories).err().map(|error| error.to_string()));
+        warnings.extend(record.check_count().err().map(|error| error.to_string()));
         warnings.extend(unverified::advice(&record).filter(|_| !consent::covers_unverified(&self.directories)));
         if record.failed() > 0 {
             let failed = counted(record.failed(), "item", "items");
@@ -581,5 +581,7 @@ impl Observer for Run {
 
 #[cfg(test)]
 mod freeing_test;
+#[cfg(test)]
+mod loss_test;
 #[cfg(test)]
 mod takeover_test;

@@ -31,16 +31,17 @@ use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 /// A body up to this size is verified before it is stored, because it may become a part of its command, where it cannot be
 /// read back.
 const SMALL_BYTES_MAX: u64 = if cfg!(test) { 1 << 17 } else { 1 << 20 };
+/// How often a body is copied whose name moves to another key range each time.
+const ATTEMPTS_MAX: usize = 3;
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
-/// Sees the pieces of a body on their way to its copy. The range is the place of the body in its version.
-pub(crate) type Tap<'a> = Box<dyn FnOnce(Range<u64>, ContentStream) -> ContentStream + Send + 'a>;
+/// Sees the pieces of a body on their way to its copy, in each attempt. The range is the place of the body in its version.
+pub(crate) type Tap<'a> = Box<dyn FnMut(Range<u64>, ContentStream) -> ContentStream + Send + 'a>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyResult {
     Copied,
-    /// The version was deleted or replaced, or somebody else has copied the body. A body that is left out may also have
-    /// moved to another key range meanwhile.
+    /// The version was deleted or replaced, or somebody else has copied the body.
     Gone,
     /// The body is marked as left out, for this reason.
     LeftOut(String),
@@ -101,11 +102,34 @@ impl ExternalService {
         bucket: BucketSpace,
         id: &BodyId,
         purpose: ReadPurpose,
-        tap: Option<Tap<'_>>,
+        mut tap: Option<Tap<'_>>,
         carried: &mut Option<Verifier>,
     ) -> Result<CopyResult> {
-        let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
-        let Some((owner, FoundBody { version, etag, content: Content::External { body }, bytes, .. })) = found else {
+        for _ in 0..ATTEMPTS_MAX {
+            let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
+            let Some((owner, found)) = found.filter(|(_, found)| found.content.external().is_some()) else {
+                return Ok(CopyResult::Gone);
+            };
+            match Box::pin(self.copy_found(bucket, owner, found, purpose, tap.as_mut(), carried)).await? {
+                // The range no longer has the body. The next lookup tells whether another range has it.
+                CopyResult::Gone => {}
+                result => return Ok(result),
+            }
+        }
+        Err(Error::Vanished)
+    }
+
+    /// Makes one attempt, in the range with the key `owner`.
+    async fn copy_found(
+        &self,
+        bucket: BucketSpace,
+        owner: OwnerKey,
+        found: FoundBody,
+        purpose: ReadPurpose,
+        tap: Option<&mut Tap<'_>>,
+        carried: &mut Option<Verifier>,
+    ) -> Result<CopyResult> {
+        let FoundBody { version, etag, content: Content::External { body }, bytes, .. } = found else {
             return Ok(CopyResult::Gone);
         };
         // Such a body only stands for a version of which too little is known. Its copy would be an empty object.

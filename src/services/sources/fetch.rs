@@ -24,7 +24,7 @@ use crate::objects::found::FoundObject;
 const SMALL_BYTES: u64 = 4 << 20;
 const SMALL_FETCHES_MAX: usize = 16;
 const LARGE_FETCHES_MAX: usize = 4;
-/// How often a fetch begins again, because its object has changed or has moved to another key range.
+/// How often a fetch begins again, because its object has changed at the source.
 const ROUNDS_MAX: usize = 3;
 
 /// Limits the fetches that run at once, and thereby their memory.

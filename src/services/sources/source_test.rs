@@ -1,5 +1,6 @@
 //! Tests of a bucket whose source is a remote in memory. In these tests, an object of more than 256 KiB has pieces.
 
+mod key_ranges;
 mod model;
 
 use std::sync::Arc;

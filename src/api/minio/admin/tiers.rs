@@ -205,7 +205,10 @@ impl Call<'_> {
     async fn remove_tier(&self, class: StorageClass, remote: RemoteRecord) -> Result<()> {
         let services = self.context.services;
         if self.endpoints.setup.takeover.as_ref().is_some_and(|takeover| takeover.needs_tier(class.as_str())) {
-            return Err(not_empty("the takeover may still need MinIO's objects on it"));
+            return Err(not_empty(&format!(
+                "objects that the takeover has not copied, or has left out, may need MinIO's objects on it. If they do \
+                 not, or the tier is gone, run `onggi admin tier drain {class}` and `onggi admin tier remove {class}`"
+            )));
         }
         let status = services.tiers.list().await?.into_iter().find(|status| status.tier.class == class);
         let status = status.ok_or_else(no_tier)?;

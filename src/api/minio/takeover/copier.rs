@@ -1,7 +1,7 @@
 //! The job that copies the bodies of a takeover from MinIO's files into the store, and keeps the record up to date.
 //!
 //! Invariants: the job has no state of its own, so it can be interrupted anywhere. The record says that no body waits
-//! only after the store has said so.
+//! only after the store has said so, and that none is left only if the cluster was reconciled before the count.
 
 use std::convert::Infallible;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -94,14 +94,28 @@ fn lock(directories: &[PathBuf]) -> Vec<File> {
     own_folders(directories).filter_map(lock).collect()
 }
 
-/// Asks the store for its external bodies. A bucket may have been handed over to any user.
+/// Asks the store for its external bodies. A count of zero is in doubt unless the cluster is reconciled. That is no
+/// error, because a reconciliation may never end, and `--force` needs a record in which no body waits.
 pub async fn count_bodies(services: &Services) -> Result<Bodies> {
+    let bodies = sum_totals(services).await?;
+    if bodies != Bodies::default() {
+        return Ok(bodies);
+    }
+    if services.external.check_reconciled().await.is_err() {
+        return Ok(Bodies { is_in_doubt: true, ..bodies });
+    }
+    // A reconciliation may have ended after the first count.
+    sum_totals(services).await
+}
+
+/// A bucket may have been handed over to any user.
+async fn sum_totals(services: &Services) -> Result<Bodies> {
     let mut totals = ExternalTotals::default();
     for user in services.identity.users().await? {
         totals = totals.plus(services.external.totals(user.id).await?);
     }
     let ExternalTotals { waiting, waiting_bytes, left_out } = totals;
-    Ok(Bodies { waiting, waiting_bytes, left_out, obstacle: None })
+    Ok(Bodies { waiting, waiting_bytes, left_out, ..Bodies::default() })
 }
 
 /// Leaves out of `bodies` those whose class lies on a remote, because they need no space on the disks.
@@ -164,6 +178,10 @@ impl Takeover {
         state.record.as_ref().and_then(|record| record.bodies.as_ref()).is_some_and(|bodies| bodies.left_out > 0)
     }
 
+    fn is_count_in_doubt(&self) -> bool {
+        self.state.lock().record.as_ref().is_some_and(|record| record.check_count().is_err())
+    }
+
     fn has_waiting_bodies(&self) -> bool {
         self.state.lock().record.as_ref().is_some_and(|record| record.waiting().is_some())
     }
@@ -181,7 +199,7 @@ impl Copier<'_> {
                 logged_at = Some(Instant::now());
                 self.log(updated);
             }
-            if !is_waiting {
+            if !is_waiting && !self.takeover.is_count_in_doubt() {
                 locks.clear();
             }
             let interval = if is_waiting { RECORD_INTERVAL } else { LOG_INTERVAL };

@@ -1,4 +1,5 @@
-//! The job that frees MinIO's files as their copies are verified (docs/internals/minio-data.md, "Freeing in place").
+//! The job that frees MinIO's files as their copies are verified (docs/internals/minio-data.md, "Freeing in place"), and
+//! the job that notes removed disks, after which no file may go.
 //!
 //! Invariants: no file goes before MinIO is locked out of all disks of all hosts. A version's files go only after the
 //! store that imported it has said that it does not need them, and only while that store is as safe as it is meant to be.
@@ -17,6 +18,7 @@ use onggi_formats::text::counted;
 use onggi_gateway::extension::CopyContext;
 use onggi_minio_data::keys_on_disk;
 use onggi_services::Services;
+use onggi_services::cluster::Layout;
 use onggi_services::external::BucketSpace;
 use onggi_tasks::spawn_blocking;
 use parking_lot::Mutex;
@@ -35,6 +37,7 @@ use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, copier, has_fi
 /// The pause between two rounds. It is as long as the last round, within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+const DISKS_INTERVAL: Duration = Duration::from_secs(2);
 /// The most keys about which the store is asked at once.
 const BATCH_KEYS: usize = 256;
 /// A key with more versions that wait keeps all its files for the time being.
@@ -140,6 +143,31 @@ impl Takeover {
             sleep(started.elapsed().clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
         *self.freeing.lock() = Freeing::default();
+    }
+
+    /// Notes removed disks as long as MinIO's files exist, because `remove-minio-files` reads only the record.
+    pub async fn watch_removed_disks(&self, services: &(dyn Fn() -> Option<Services> + Sync)) {
+        while self.directories.iter().any(|directory| has_files(directory)) {
+            if let Some(services) = services()
+                && let Err(error) = self.note_removed_disks(&services).await
+            {
+                tracing::debug!(error = format!("{error:#}"), "the takeover cannot look for removed disks");
+            }
+            sleep(DISKS_INTERVAL).await;
+        }
+    }
+
+    /// Records a loss if a further disk was removed from the cluster. Returns the layout that it has read.
+    async fn note_removed_disks(&self, services: &Services) -> Result<Layout> {
+        let layout = services.cluster.layout().await?;
+        // Each machine sees a removed disk, whichever of them has run `onggi admin lost declare`.
+        let removed = layout.nodes.iter().filter(|disk| disk.state == NodeState::Removed).count();
+        let is_new = self.state.lock().record.as_ref().is_some_and(|record| removed > record.removed_disks);
+        if is_new {
+            let recorder = self.recorder.clone();
+            spawn_blocking(move || recorder.update(|record| record.note_removed_disks(removed))).await??;
+        }
+        Ok(layout)
     }
 
     fn set_obstacle(&self, obstacle: Option<String>) {
@@ -378,16 +406,10 @@ impl Takeover {
     async fn check_store(&self, node: &CopyContext<'_>, services: &Services) -> Result<()> {
         let record = self.state.lock().record.clone().context("the takeover has not begun")?;
         record.check_cluster(services.regions.cluster_id())?;
-        let layout = services.cluster.layout().await?;
+        let layout = self.note_removed_disks(services).await?;
         let absent = layout.nodes.iter().find(|disk| disk.state != NodeState::Removed && !node.system.is_up(disk.node));
         if let Some(absent) = absent {
             bail!("disk {} of the store is down: bring it back, or remove it from the cluster", absent.node.0);
-        }
-        // Each machine sees a removed disk, whichever of them has run `onggi admin lost declare`.
-        let removed = layout.nodes.iter().filter(|disk| disk.state == NodeState::Removed).count();
-        if removed > record.removed_disks {
-            let recorder = self.recorder.clone();
-            spawn_blocking(move || recorder.update(|record| record.note_removed_disks(removed))).await??;
         }
         self.state.lock().record.as_ref().map_or(Ok(()), |record| record.check_history(&self.directories))?;
         let status = node.system.status();

@@ -32,6 +32,10 @@ const LOSS: &str = "after `onggi recover`, `--replace-drive` or the removal of a
     that MinIO's files still have. Check your objects and `onggi admin lost list`, and save what you need from those \
     files. Then run `onggi admin remove-minio-files` with --after-recovery, and also with --as-copied if the copy needs \
     their space";
+const IN_DOUBT: &str = "the store may still need MinIO's files: it cannot count the objects that only they have while a \
+    part of its metadata is unreadable, or until its key ranges are reconciled after a recovery. Keep the server running, \
+    and bring back or drain the disks that are down. If this lasts, `onggi admin remove-minio-files --force` removes the \
+    files, and those objects are lost";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Record {
@@ -78,7 +82,7 @@ pub struct Record {
     /// deleted, and one that it has is not known to be readable.
     #[serde(default)]
     pub loss_ns: u64,
-    /// The number of disks that had been removed from the cluster when the freeing last looked.
+    /// The number of disks that had been removed from the cluster when this machine last looked.
     #[serde(default)]
     pub removed_disks: usize,
     /// MinIO's tiers that have become remotes.
@@ -97,6 +101,9 @@ pub struct Bodies {
     pub left_out: u64,
     /// Why the copy does not go on, and what to do.
     pub obstacle: Option<String>,
+    /// Whether the store may have bodies although none is counted, so that the copier must count them again.
+    #[serde(default)]
+    pub is_in_doubt: bool,
 }
 
 /// The buckets and keys that have versions which the store does not know. Their files must never be freed.
@@ -173,7 +180,7 @@ impl Record {
         self.note_loss(at_ns);
         // A copy or a deletion may be undone too, so the copier must count the bodies again.
         if let Some(bodies) = self.bodies.as_mut().filter(|bodies| bodies.count() == 0) {
-            bodies.left_out = 1;
+            bodies.is_in_doubt = true;
         }
     }
 
@@ -218,12 +225,24 @@ impl Record {
         Ok(())
     }
 
+    /// Fails if the store may have bodies that are not counted.
+    pub fn check_count(&self) -> Result<()> {
+        ensure!(self.bodies.as_ref().is_none_or(|bodies| !bodies.is_in_doubt), IN_DOUBT);
+        Ok(())
+    }
+
+    /// A body that is left out may be on any tier, because the operator adds those that the takeover could not read.
+    pub fn needs_tier(&self, name: &str) -> bool {
+        let Some(bodies) = &self.bodies else { return false };
+        bodies.left_out > 0 || bodies.is_in_doubt || (bodies.waiting > 0 && self.tiers.contains(name))
+    }
+
     /// Returns the bodies, if some still wait for their copy.
     pub fn waiting(&self) -> Option<&Bodies> {
         self.bodies.as_ref().filter(|bodies| bodies.waiting > 0)
     }
 
-    /// Returns whether the store refers to MinIO's files, for bodies that wait or are left out.
+    /// Returns whether the store may refer to MinIO's files, for bodies that wait or are left out.
     pub fn has_external_bodies(&self) -> bool {
         self.bodies.as_ref().is_some_and(|bodies| bodies.count() > 0)
     }
@@ -270,7 +289,7 @@ pub fn note_lost_commits(data_dir: &Path) -> Result<()> {
 
 impl Bodies {
     fn count(&self) -> u64 {
-        self.waiting + self.left_out
+        self.waiting + self.left_out + u64::from(self.is_in_doubt)
     }
 
     /// Returns a sentence about the copy, for the log and the status.

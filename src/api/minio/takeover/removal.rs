@@ -227,6 +227,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
     if is_forced {
         return Ok(Some(record));
     }
+    record.check_count()?;
     record.check_history(&only_this)?;
     ensure!(
         disks >= record.disks,

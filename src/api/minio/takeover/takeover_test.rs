@@ -13,21 +13,21 @@ use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
 use crate::takeover::removal::{RemoveArguments, remove};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, check_own_start, note_lost_commits};
 
-const ERASURE: &str = r#"{"format":"xl-single","id":"one","xl":{"this":"a","sets":[["a"]]}}"#;
+pub(super) const ERASURE: &str = r#"{"format":"xl-single","id":"one","xl":{"this":"a","sets":[["a"]]}}"#;
 const PLAIN: &str = r#"{"format":"fs","id":"one"}"#;
-const PART: &str = "jars/k/bcca9406-36db-4708-b88d-835715fe5434/part.1";
+pub(super) const PART: &str = "jars/k/bcca9406-36db-4708-b88d-835715fe5434/part.1";
 
-struct Disk(TempDir);
+pub(super) struct Disk(TempDir);
 
 impl Disk {
-    fn new(format: &str, files: &[&str]) -> Self {
+    pub(super) fn new(format: &str, files: &[&str]) -> Self {
         let disk = Self(tempfile::tempdir().unwrap());
         disk.write(".minio.sys/format.json", format);
         files.iter().chain(&[".onggi/drive.json"]).for_each(|file| disk.write(file, "x"));
         disk
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
@@ -36,17 +36,17 @@ impl Disk {
         fs::write(self.path(name), text).unwrap();
     }
 
-    fn keep(&self, record: Record) {
+    pub(super) fn keep(&self, record: Record) {
         let all = [self.path("")];
         Record { trace: Trace::read(&all), ..record }.write(&all).unwrap();
     }
 
-    fn find(&self) -> Result<Takeover, String> {
+    pub(super) fn find(&self) -> Result<Takeover, String> {
         let found = Takeover::find(&[self.path("")], Secrets::default());
         found.map(Option::unwrap).map_err(|error| format!("{error:#}"))
     }
 
-    fn remove(&self, force: bool) -> String {
+    pub(super) fn remove(&self, force: bool) -> String {
         let arguments = RemoveArguments {
             directories: vec![self.path("").display().to_string()],
             force,
@@ -63,7 +63,7 @@ impl Disk {
     }
 }
 
-fn complete() -> Record {
+pub(super) fn complete() -> Record {
     let buckets = ["jars".to_owned(), "empty".to_owned()].into();
     Record { is_complete: true, began_ns: u64::MAX, buckets, ..Record::default() }
 }
@@ -325,6 +325,19 @@ fn the_operator_accepts_each_loss_by_itself() {
         assert_eq!(is_held(), is_new);
         assert!(go_on(true));
     }
+}
+
+#[test]
+fn a_tier_is_needed_while_bodies_are_left_out_even_if_the_operator_has_added_it() {
+    let disk = Disk::new(ERASURE, &[]);
+    let needed = |bodies: Bodies| {
+        disk.keep(Record { bodies: Some(bodies), tiers: ["COLD".to_owned()].into(), ..complete() });
+        let takeover = disk.find().unwrap();
+        ["COLD", "ADDED"].map(|tier| takeover.needs_tier(tier))
+    };
+    assert_eq!(needed(Bodies { waiting: 1, ..Bodies::default() }), [true, false]);
+    assert_eq!(needed(Bodies { left_out: 1, ..Bodies::default() }), [true, true]);
+    assert_eq!(needed(Bodies::default()), [false, false]);
 }
 
 #[test]
