@@ -112,11 +112,18 @@ impl Group {
 impl GroupSet {
     /// Returns the voters of a group according to its state on this disk; `None` if there is no state.
     pub async fn voters_on_disk(&self, group: GroupId) -> Result<Option<BTreeSet<NodeId>>> {
+        let applied = self.applied_on_disk(group).await?;
+        Ok(applied.map(|applied| applied.membership.membership().voter_ids().map(NodeId).collect()))
+    }
+
+    /// Returns the index of the last entry in a group's state on this disk; `None` if there is no state.
+    pub async fn applied_index_on_disk(&self, group: GroupId) -> Result<Option<u64>> {
+        Ok(self.applied_on_disk(group).await?.and_then(|applied| applied.last_applied).map(|log_id| log_id.index))
+    }
+
+    async fn applied_on_disk(&self, group: GroupId) -> Result<Option<AppliedRecord>> {
         let applied = self.metadata_store().get(&GroupSpace(group).applied()).await?;
-        let Some(applied) = applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()? else {
-            return Ok(None);
-        };
-        Ok(Some(applied.membership.membership().voter_ids().map(NodeId).collect()))
+        Ok(applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?)
     }
 
     /// Returns whether a group may be opened here. It may if this disk has its state, log or snapshot, or if none of

@@ -27,6 +27,7 @@ use crate::store_view::StoreView;
 use crate::testing::put_object;
 
 mod busy;
+mod publication;
 
 const LIMIT: Duration = Duration::from_secs(60);
 const PARENT: GroupId = GroupId(1);

@@ -172,6 +172,7 @@ impl GroupMover {
             pending_joint_voters: group.pending_joint_voters(),
             progress: BTreeMap::new(),
             permanent_learners,
+            is_splitting: placement.splits_under_way().any(|split| split.parent == group.id()),
         }
     }
 

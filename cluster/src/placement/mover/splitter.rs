@@ -1,6 +1,7 @@
 //! Takes a split through its steps, on the node that leads the group that is being split: first in the log of the
 //! group, then in the map (docs/internals/consensus.md). `local_groups` opens the new group. The splitter keeps no
-//! state: the leader checks how far the split is, and makes the next step. Each step may be repeated.
+//! state: the leader checks how far the split is, and makes the next step. Each step may be repeated. The other replicas
+//! publish a split that is overdue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +24,9 @@ use crate::raft::{Group, GroupSet};
 
 /// Interval for checking a split in progress. A new one starts with a change of the placement.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// From this age of a split on, every replica of the parent tries to publish it. The leader cannot if it has received
+/// the divided parent as a snapshot, which does not contain the new group.
+const OVERDUE_AFTER_MS: u64 = 3000;
 
 #[derive(Clone)]
 pub struct Splitter {
@@ -43,9 +47,9 @@ impl Splitter {
                 self.parts.groups.find(split.parent).is_some()
                     || placement.replicas(split.parent).contains(&self.parts.node)
             };
-            let may_lead_split = splits.iter().any(has_parent);
+            let takes_part = splits.iter().any(has_parent);
             for split in splits {
-                if let Some(parent) = self.parts.groups.find(split.parent).filter(|parent| parent.is_leader())
+                if let Some(parent) = self.parts.groups.find(split.parent)
                     && let Err(error) = self.advance(&parent, split).await
                 {
                     let group = split.parent.0;
@@ -55,24 +59,25 @@ impl Splitter {
             tokio::select! {
                 biased;
                 more = self.parts.placement.changed() => if !more { return },
-                () = tokio::time::sleep(INTERVAL), if may_lead_split => {}
+                () = tokio::time::sleep(INTERVAL), if takes_part => {}
             }
         }
     }
 
     async fn advance(&self, parent: &Group, split: &SplitRecord) -> Result<()> {
-        if !is_divided(parent, split) {
+        let is_leader = parent.is_leader();
+        if is_leader && !is_divided(parent, split) {
             self.divide(parent, split).await?;
         }
-        // If there are no voters, this node has not applied the split yet, or another leader's proposal came first.
-        match self.parts.groups.voters_on_disk(split.child).await? {
-            Some(voters) if is_divided(parent, split) => {
-                let floor = parent.status().applied_index.unwrap_or(0);
-                let voters = voters.into_iter().collect();
-                self.publish(SystemChange::FinishSplit { child: split.child, voters, floor }, split).await
-            }
-            _ => Ok(()),
+        let is_overdue = self.parts.metadata.now_ms().saturating_sub(split.begun_ms) >= OVERDUE_AFTER_MS;
+        if !(is_leader || is_overdue) || !is_divided(parent, split) {
+            return Ok(());
         }
+        let Some(voters) = self.parts.groups.voters_on_disk(split.child).await? else { return Ok(()) };
+        // The stored index is written together with the new group's state. The one in the group's status may lag.
+        let Some(floor) = self.parts.groups.applied_index_on_disk(split.parent).await? else { return Ok(()) };
+        let voters = voters.into_iter().collect();
+        self.publish(SystemChange::FinishSplit { child: split.child, voters, floor }, split).await
     }
 
     async fn divide(&self, parent: &Group, split: &SplitRecord) -> Result<()> {

@@ -34,6 +34,8 @@ pub struct ObservedMembers {
     pub progress: BTreeMap<NodeId, LearnerProgress>,
     /// Nodes that should be learners although they are not in the target. Only the system group has any.
     pub permanent_learners: BTreeSet<NodeId>,
+    /// A split of the group is not published yet.
+    pub is_splitting: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,7 +100,8 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
     if let Some(node) = observed.learners.iter().find(|node| !wanted.contains(node)) {
         return Step::RemoveLearner(*node);
     }
-    if !record.is_settled() {
+    // The new group of a split has no record yet, so only this one keeps its voters from being removed from the cluster.
+    if !record.is_settled() && !observed.is_splitting {
         return Step::Record(GroupRecord { voters: record.target.clone(), ..record.clone() });
     }
     Step::Nothing
@@ -148,6 +151,7 @@ mod tests {
             pending_joint_voters: None,
             progress: BTreeMap::new(),
             permanent_learners: nodes(audience),
+            is_splitting: false,
         };
         let mut steps = Vec::new();
         for _ in 0..50 {
@@ -212,6 +216,7 @@ mod tests {
             pending_joint_voters: None,
             progress: BTreeMap::new(),
             permanent_learners: nodes(&[]),
+            is_splitting: false,
         };
         for target in [&[1, 2, 3][..], &[1, 3, 4], &[4, 5, 6]] {
             let taken = Step::Record(GroupRecord {
@@ -249,6 +254,7 @@ mod tests {
                 pending_joint_voters: None,
                 progress: BTreeMap::new(),
                 permanent_learners: nodes(&[]),
+                is_splitting: false,
             };
             next_step(&record(&[1, 2, 3, 4, 5], target), &observed)
         };
@@ -316,6 +322,14 @@ mod tests {
     }
 
     #[test]
+    fn former_voters_stay_on_record_until_a_split_is_published() {
+        let moving = record(&[1, 2, 3], &[2, 3, 4]);
+        let (_, settled, observed) = carry(moving.clone(), 2, &[]);
+        assert_eq!(next_step(&moving, &ObservedMembers { is_splitting: true, ..observed.clone() }), Step::Nothing);
+        assert!(matches!(next_step(&moving, &observed), Step::Record(new) if new.voters == settled.voters));
+    }
+
+    #[test]
     fn nothing_is_done_while_a_change_is_under_way() {
         let record = record(&[1], &[1, 2, 3]);
         let observed = ObservedMembers {
@@ -327,6 +341,7 @@ mod tests {
             pending_joint_voters: None,
             progress: BTreeMap::new(),
             permanent_learners: nodes(&[]),
+            is_splitting: false,
         };
         assert_eq!(next_step(&record, &observed), Step::Nothing);
         // The node that began the change is gone, and nobody else would finish it.
