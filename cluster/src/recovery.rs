@@ -26,8 +26,7 @@ use crate::id::{GroupId, NodeId, RequestId};
 use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::bucket_range::recovery::RecoveryChange;
 use crate::metadata::command::{Change, Command, GroupChange};
-use crate::metadata::key::{GroupSpace, SystemSpace};
-use crate::metadata::membership::LevelsRecord;
+use crate::metadata::key::GroupSpace;
 use crate::metadata::owner_change::OwnerChange;
 use crate::raft::{StoredReplica, TakeOver};
 
@@ -51,7 +50,8 @@ pub async fn apply_with_loss(plan: &Plan, node: NodeId, engine: &StorageEngine) 
     let done = apply(plan, node, engine).await?;
     for takeover in plan.takeovers.iter().filter(|takeover| takeover.node == node.0) {
         let group = GroupId(takeover.group);
-        let level = stored_level(engine, group).await?;
+        // This disk may have been away since before the level was raised.
+        let level = stored_level(engine, group).await?.max(Level(plan.level));
         if level < OwnerChange::KEY_RANGES_LEVEL {
             continue;
         }
@@ -69,9 +69,7 @@ pub async fn apply_with_loss(plan: &Plan, node: NodeId, engine: &StorageEngine) 
 async fn stored_level(engine: &StorageEngine, group: GroupId) -> Result<Level> {
     let decisions = engine.metadata_store().get(&GroupSpace(group).decisions()).await?;
     let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-    let levels = engine.metadata_store().get(&SystemSpace.levels()).await?;
-    let levels = levels.map(|bytes| LevelsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-    let mut level = decisions.level.max(levels.cluster);
+    let mut level = decisions.level.max(report::recorded_level(engine).await?);
     // After a crash, the records are those of the last flush, and only the logs have what came later.
     for group in [group, GroupId::SYSTEM] {
         if level < Level::NEWEST {

@@ -73,6 +73,18 @@ impl StoredReplica {
         }))
     }
 
+    /// Returns an empty replica for a group of which `read` finds nothing, unless the disk may once have confirmed an
+    /// entry of it.
+    pub fn awaited(engine: &StorageEngine, group: GroupId) -> Result<Option<Self>> {
+        let state = engine.log_store().state(group.0)?;
+        if VoteRestriction::from_log_state(&state)?.forbids(None) {
+            return Ok(None);
+        }
+        let vote = state.vote.map(|bytes| VoteRecord::from_bytes(&bytes)).transpose()?;
+        let term = vote.map_or(0, |vote| vote.0.leader_id.term);
+        Ok(Some(Self { group, voters: Vec::new(), term, end: LogPosition { term: 0, leader: 0, index: 0 } }))
+    }
+
     /// Whether the log lacks entries that the replica may have confirmed before it lost its log.
     pub fn is_behind_promise(&self, engine: &StorageEngine) -> Result<bool> {
         Ok(VoteRestriction::from_log_state(&engine.log_store().state(self.group.0)?)?.forbids(Some(&log_id(self.end))))

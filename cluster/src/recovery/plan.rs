@@ -25,6 +25,9 @@ pub struct Plan {
     /// Volumes of which the remaining disks have no copy, or too few shards. No takeover makes them readable.
     #[serde(default)]
     pub unreadable_volumes: Vec<PlacedVolume>,
+    /// The highest format level in any report.
+    #[serde(default)]
+    pub level: u8,
 }
 
 /// A forced membership change: `node` becomes the only voter of `group` through a log entry of `term`, provided that
@@ -84,6 +87,7 @@ fn plan_with(
         without_replica: Vec::new(),
         untouched: Vec::new(),
         unreadable_volumes: unreadable_volumes(reports, lost),
+        level: reports.iter().map(|report| report.level).max().unwrap_or(0),
     };
     for group in groups.iter().chain(placed.keys()).copied().collect::<BTreeSet<_>>() {
         let replicas = reports.iter().filter_map(|report| Some((report.node, report.replica(group)?)));

@@ -4,12 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use onggi_storage_engine::StorageEngine;
+use onggi_types::format::{Level, Record};
 use serde::{Deserialize, Serialize};
 
 use crate::blocking;
 use crate::client::placement::Placement;
 use crate::error::Result;
 use crate::id::{GroupId, NodeId};
+use crate::metadata::key::SystemSpace;
+use crate::metadata::membership::LevelsRecord;
 use crate::metadata::volume::VolumeRecord;
 use crate::raft::{LogPosition, StoredReplica};
 use crate::store_view::StoreView;
@@ -25,12 +28,16 @@ pub struct DiskReport {
     /// All volumes according to the same copy. Reports of earlier releases have none.
     #[serde(default)]
     pub volumes: Vec<PlacedVolume>,
+    /// The cluster's format level according to the same copy. It is 0 in reports of earlier releases.
+    #[serde(default)]
+    pub level: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     pub group: u32,
-    /// The voters of the group: one set, or two sets during a membership change (joint consensus).
+    /// The voters of the group: one set, or two sets during a membership change (joint consensus). There is none if
+    /// the replica has no entry yet.
     pub voters: Vec<BTreeSet<u64>>,
     pub term: u64,
     pub end: LogPosition,
@@ -67,10 +74,16 @@ impl DiskReport {
         for group in groups {
             if let Some(replica) = StoredReplica::read(engine, GroupId(group)).await? {
                 replicas.push(ReplicaReport::from_replica(&replica, replica.is_behind_promise(engine)?));
+            } else if placement.as_ref().is_some_and(|placement| votes_in_child(placement, GroupId(group), node))
+                && let Some(replica) = StoredReplica::awaited(engine, GroupId(group))?
+            {
+                // A disk that has received the divided parent as a snapshot is a voter of the new group without a state.
+                replicas.push(ReplicaReport::from_replica(&replica, false));
             }
         }
         let placed = placed.into_iter().map(|(group, voters)| PlacedGroup { group, voters }).collect();
-        Ok(Self { cluster: hex::encode(engine.disk().identity().cluster), node: node.0, replicas, placed, volumes })
+        let cluster = hex::encode(engine.disk().identity().cluster);
+        Ok(Self { cluster, node: node.0, replicas, placed, volumes, level: recorded_level(engine).await?.0 })
     }
 
     pub(super) fn replica(&self, group: u32) -> Option<&ReplicaReport> {
@@ -91,9 +104,20 @@ impl ReplicaReport {
     }
 }
 
+/// Returns the cluster's format level in this disk's copy of the system group, without the entries that only its log has.
+pub(super) async fn recorded_level(engine: &StorageEngine) -> Result<Level> {
+    let levels = engine.metadata_store().get(&SystemSpace.levels()).await?;
+    Ok(levels.map(|bytes| LevelsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default().cluster)
+}
+
 async fn read_placement(engine: &StorageEngine) -> Result<Option<Placement>> {
     let view = StoreView::new(engine.metadata_store().snapshot());
     blocking::run("read where the groups are", move || Placement::read(&view)).await
+}
+
+fn votes_in_child(placement: &Placement, group: GroupId, node: NodeId) -> bool {
+    let record = placement.groups.get(&group);
+    placement.splits.contains_key(&group) && record.is_some_and(|record| record.voters.contains(&node))
 }
 
 fn placed_groups(placement: &Placement) -> BTreeMap<u32, BTreeSet<u64>> {

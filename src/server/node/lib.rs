@@ -139,6 +139,9 @@ impl Started {
         });
         web.spawn_finite("external bodies", host.clone(), import::copy_bodies);
         web.spawn_finite("takeover", host.clone(), Host::finish_takeover);
+        web.spawn_finite("missed groups", host.clone(), |host, stop| async move {
+            stop.run_until_cancelled(host.restart_for_missed_group()).await;
+        });
         Node { host, system, peers, s3, s3_socket, web, shares, welcome, stop_grace }
     }
 }
@@ -359,6 +362,8 @@ impl Node {
         let serving = tokio::select! {
             serving = Self::begin_serving(&config, &host, starting, &system) => serving,
             () = system.survivor().accepted.cancelled() => Err(anyhow::Error::new(RestartNeeded)),
+            // A setup document may name a bucket in that group.
+            () = host.restart_for_missed_group() => Err(anyhow::Error::new(RestartNeeded)),
         };
         match serving {
             Ok(root_key) => {

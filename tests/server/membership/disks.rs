@@ -25,7 +25,7 @@ use crate::until::until;
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
 /// The number of owner groups, unless a test sets it with a flag. Only a few groups move at a time, so disks settle much
 /// sooner than with the default of 16.
-const GROUPS: usize = 4;
+pub const GROUPS: usize = 4;
 
 /// One process and its directories.
 pub struct Place {
@@ -43,13 +43,17 @@ impl Place {
     }
 
     pub fn command(&self) -> Command {
+        self.command_with_log("warn")
+    }
+
+    pub fn command_with_log(&self, filter: &str) -> Command {
         let mut command = onggi();
         command.arg("server");
         for data_dir in &self.data_dirs {
             command.arg("--data-dir").arg(data_dir);
         }
         command.args(["--s3-listen", &self.s3, "--web-listen", &self.web, "--peer-listen", &self.peer]);
-        command.args(["--log", "warn", "--set", "observability.access_log=false"]);
+        command.args(["--log", filter, "--set", "observability.access_log=false"]);
         command
             .env("ONGGI_STORAGE_DETECT_DEVICES", "false")
             .env("ONGGI_CLUSTER_GROUPS", GROUPS.to_string())
@@ -100,7 +104,7 @@ fn groups_per_node(node: &Node) -> Option<BTreeMap<u64, usize>> {
     Some(held)
 }
 
-fn wait_for_spread(node: &Node, expected: &[(u64, usize)]) {
+pub fn wait_for_spread(node: &Node, expected: &[(u64, usize)]) {
     let expected: BTreeMap<u64, usize> = expected.iter().copied().collect();
     wait(&format!("groups are spread as {expected:?}"), || groups_per_node(node).is_some_and(|held| held == expected));
 }

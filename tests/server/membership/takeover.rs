@@ -1,13 +1,16 @@
 //! When one of two disks fails, the process restarts itself. Clients retry only a few times, so the restart must cost
-//! them at most one attempt.
+//! them at most one attempt. A group that is being split off at that moment continues too.
 
-use std::io::{ErrorKind, Read};
+use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::net::TcpStream;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::disks::{Place, hide};
+use super::disks::{GROUPS, Place, WAIT_MAX, hide, wait_for_spread};
+use super::users::Users;
+use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
 use crate::place::wait_until_safe;
 use crate::s3_client::{pattern, with_retries};
 
@@ -41,4 +44,44 @@ async fn the_first_upload_after_the_restart_is_not_refused() {
     assert!(got.body.collect().await.unwrap().into_bytes() == body[..]);
     assert_eq!(node.admin_json(&["status"])["drives"].as_array().unwrap().len(), 1, "it has started again");
     assert_eq!(node.terminate().code(), Some(0));
+}
+
+/// Starts the server, and returns a channel that gets a message when its log has a line with these words.
+fn start_and_watch_log(place: &Place, words: &'static str) -> (Node, mpsc::Receiver<()>) {
+    let (reader, writer) = std::io::pipe().unwrap();
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || {
+        let lines = BufReader::new(reader).lines().map_while(Result::ok);
+        lines.filter(|line| line.contains(words)).for_each(|_| sender.send(()).unwrap_or_default());
+    });
+    let mut command = place.command_with_log("info");
+    command.stderr(writer);
+    (Node::run(command, &place.data_dirs[0]), receiver)
+}
+
+/// The process is killed as soon as the split is published. If the new group's state is not flushed by then,
+/// the group appears only after the takeover.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_that_is_split_off_during_the_loss_of_a_disk_continues() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b"]);
+    let (node, published) = start_and_watch_log(&place, "a group was split");
+    wait_for_spread(&node, &[(1, GROUPS), (2, GROUPS)]);
+    wait_until_safe(&node);
+    let users = Users::create(&node).await;
+    users.put(&node, "first").await;
+    let list = node.admin_json(&["group", "list"]);
+    let largest = list["groups"].as_array().unwrap().iter().max_by_key(|group| group["users"].as_u64()).unwrap();
+    let arguments = ["group", "split", &largest["id"].to_string()];
+    let mut split = node.admin_command(ACCESS_KEY, SECRET_KEY, &arguments).spawn().unwrap();
+    published.recv_timeout(WAIT_MAX).unwrap();
+    node.kill();
+    split.kill().unwrap();
+    split.wait().unwrap();
+
+    hide(&place.data_dirs[1]);
+    let node = place.start();
+    wait_for_spread(&node, &[(1, GROUPS + 1)]);
+    users.verify(&node, "first").await;
+    users.put(&node, "second").await;
 }

@@ -23,7 +23,14 @@ fn report(text: &str) -> DiskReport {
         }
     };
     let replicas: Vec<ReplicaReport> = replicas.split_whitespace().map(replica).collect();
-    DiskReport { cluster: "c".into(), node: node.parse().unwrap(), replicas, placed: Vec::new(), volumes: Vec::new() }
+    DiskReport {
+        cluster: "c".into(),
+        node: node.parse().unwrap(),
+        replicas,
+        placed: Vec::new(),
+        volumes: Vec::new(),
+        level: 0,
+    }
 }
 
 fn plan_for_reports(reports: &[&str], lost: &[u64]) -> String {
@@ -227,4 +234,24 @@ fn the_plan_names_the_volumes_that_the_remaining_disks_cannot_read() {
     let reports = [DiskReport { volumes, ..report("3: 0=1,2,3@2.9") }];
     let plan = plan(&reports, &[1, 2].into()).unwrap();
     assert_eq!(plan.unreadable_volumes.iter().map(|volume| volume.volume).collect::<Vec<_>>(), [2, 3]);
+}
+
+#[test]
+fn the_plan_has_the_level_of_a_disk_that_takes_nothing_over() {
+    let reports =
+        [DiskReport { level: 3, ..report("1: 1=1,2,3@2.9") }, DiskReport { level: 4, ..report("4: 0=4@2.9") }];
+    assert_eq!(plan(&reports, &[2, 3].into()).unwrap().level, 4);
+}
+
+#[test]
+fn a_voter_that_has_never_had_an_entry_counts_as_remaining() {
+    let end = LogPosition { term: 0, leader: 0, index: 0 };
+    let empty = ReplicaReport { group: 5, voters: Vec::new(), term: 3, end, is_behind: false };
+    let taken = |replicas: Vec<ReplicaReport>| {
+        let reports = [report("1: 5=1,2,3,4@0.1"), DiskReport { replicas, ..report("2:") }];
+        let plan = plan_without_loss(&reports, &[3, 4].into()).unwrap();
+        plan.takeovers.iter().map(|takeover| (takeover.node, takeover.term)).collect::<Vec<_>>()
+    };
+    assert_eq!(taken(vec![empty]), [(1, 4)]);
+    assert_eq!(taken(Vec::new()), [], "the second disk may have lost entries");
 }

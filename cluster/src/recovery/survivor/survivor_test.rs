@@ -20,7 +20,7 @@ fn report(node: u64, voters: &[&[u64]], term: u64) -> DiskReport {
     let voters = voters.iter().map(|set| set.iter().copied().collect()).collect();
     let end = LogPosition { term, leader: 1, index: 10 * term };
     let replicas = vec![ReplicaReport { group: 0, voters, term, end, is_behind: false }];
-    DiskReport { cluster: "c".into(), node, replicas, placed: Vec::new(), volumes: Vec::new() }
+    DiskReport { cluster: "c".into(), node, replicas, placed: Vec::new(), volumes: Vec::new(), level: 0 }
 }
 
 /// Returns the number of voters after the takeover, or 0 without one. The disks from 5 on are fenced.

@@ -1,13 +1,14 @@
 //! The disks of this process, each of which runs as a node of its own.
 //!
 //! This module decides which disks start and in which order, adds new disks, marks failed ones, and writes the files
-//! that every disk has. `directories` classifies the directories, and `local_node` starts a single node.
+//! that every disk has. `directories` classifies the directories, `local_node` starts a single node, and
+//! `takeovers` lets half of the disks continue alone.
 //!
 //! Invariants: a disk that fails does not stop the others. The process has at least one node, or does not start.
 
 mod split_brain;
+mod takeovers;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -41,8 +42,7 @@ use crate::disks::roster::Roster;
 use crate::disks::roster::idle::{self, IdleReason};
 use crate::disks::{closing, master_key};
 use crate::recovery::takeover;
-use crate::recovery::takeover::Outdated;
-use crate::recovery::witness::Witness;
+use crate::recovery::takeover::{Loss, Outdated};
 use crate::resources::descriptors::Budget;
 use crate::startup::directories::{Directories, HostFile, KnownDisk};
 use crate::startup::late_disks::{self, LateDisk};
@@ -113,8 +113,7 @@ impl HostParts {
 pub struct Host {
     parts: Arc<HostParts>,
     directories: Arc<Directories>,
-    /// The nodes that must stay closed because the other disks are taking over from them.
-    held_closed: Arc<RwLock<BTreeSet<NodeId>>>,
+    loss: Arc<RwLock<Loss>>,
     outdated: Arc<RwLock<Outdated>>,
 }
 
@@ -126,8 +125,8 @@ impl Host {
         directories: Directories,
         late: &mut Vec<LateDisk>,
     ) -> Result<(Self, Vec<StartingNode>)> {
-        let (held_closed, outdated) = Default::default();
-        let host = Self { parts: Arc::new(parts), directories: Arc::new(directories), held_closed, outdated };
+        let (loss, outdated) = Default::default();
+        let host = Self { parts: Arc::new(parts), directories: Arc::new(directories), loss, outdated };
         for (data_dir, message) in &host.directories.failed {
             host.leave_out(data_dir, message.clone());
         }
@@ -167,9 +166,9 @@ impl Host {
             _ => (data_dir, IdleReason::from(&error)),
         };
         let failures: Vec<(PathBuf, IdleReason)> = failures.into_iter().map(reason).collect();
-        let held_closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
+        let loss = host.take_over(&opened, &failures, !late.is_empty()).await?;
         for disk in
-            opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| held_closed.contains(&node)))
+            opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| loss.held_closed.contains(&node)))
         {
             let message =
                 "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
@@ -201,41 +200,10 @@ impl Host {
             Some(error) if starting.is_empty() => Err(error),
             _ => {
                 starting.iter().for_each(|starting| host.parts.roster.add(starting.node.clone()));
-                *host.held_closed.write() = held_closed;
+                *host.loss.write() = loss;
                 Ok((host, starting))
             }
         }
-    }
-
-    /// Lets the disks that could be opened take over from the missing disks, if a takeover is due. Returns the nodes
-    /// that must stay closed.
-    async fn take_over(
-        &self,
-        opened: &[OpenDisk],
-        failures: &[(PathBuf, IdleReason)],
-        has_late_disks: bool,
-    ) -> Result<BTreeSet<NodeId>> {
-        let Directories { host, disks, declared_lost, .. } = &*self.directories;
-        let (Some(host), Some(first), true) = (*host, opened.first(), disks.len() > 1 || !declared_lost.is_empty())
-        else {
-            return Ok(BTreeSet::new());
-        };
-        let witness = Witness::new(first.engine.disk().identity().cluster, host);
-        let reports = takeover::reports(opened).await;
-        split_brain::check(opened, &reports).await?;
-        self.compare_logs(reports.clone());
-        // A locked disk counts as one that may return, because the process that holds it might use it for a takeover of
-        // its own.
-        let may_return = |idle: &IdleReason| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
-        if !has_late_disks && !failures.iter().any(|(_, idle)| may_return(idle)) {
-            let present: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
-            let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !present.contains(node));
-            let missing: BTreeSet<NodeId> = missing.collect();
-            if !missing.is_subset(declared_lost) {
-                takeover::record_missing(opened, &reports, &missing, disks, &witness)?;
-            }
-        }
-        takeover::execute(opened, reports, declared_lost, disks, &witness).await
     }
 
     /// Records the reports of the disks, so that a disk that missed a takeover begins none before it has caught up.
@@ -470,61 +438,6 @@ impl Host {
                 self.take_over_from(lost);
             }
             spawn(async move { node.stop(&nodes).await });
-        }
-    }
-
-    /// Restarts the process if the remaining disks have to take over from the `failed` node.
-    pub fn take_over_from(&self, failed: NodeId) {
-        let survivors = self.up_to_date();
-        let Some(lost) = takeover::lost_half(&survivors, failed) else { return };
-        match takeover::record_loss(survivors.iter().map(|node| node.data_dir.as_path()), &lost) {
-            Ok(()) => {
-                tracing::warn!(
-                    disks = survivors.len(),
-                    "the process starts again, to go on with the disks that are left"
-                );
-                self.parts.system.request_restart();
-            }
-            Err(error) => tracing::error!(error = format!("{error:#}"), "cannot go on with the disks that are left"),
-        }
-    }
-
-    /// Returns the working nodes that hold everything that they have acknowledged, and have missed no takeover.
-    fn up_to_date(&self) -> Vec<Arc<LocalNode>> {
-        let mut nodes = self.parts.roster.in_use();
-        let outdated = self.outdated.read();
-        nodes.retain(|node| node.failure().is_none() && !node.is_catching_up() && outdated.has_caught_up(node));
-        nodes
-    }
-
-    /// Keeps the witness up to date while the host has two to four disks, until `stop`.
-    pub async fn maintain_witness(self, stop: CancellationToken) {
-        let mut recorded = BTreeSet::new();
-        while stop.run_until_cancelled(sleep(WATCH_INTERVAL)).await.is_some() {
-            // A node only becomes ready with the help of a majority, so a ready node is current.
-            let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.is_ready()).collect();
-            let current: BTreeSet<NodeId> = nodes.iter().map(|node| node.number()).collect();
-            let Some(first) = nodes.first() else { continue };
-            if current == recorded {
-                continue;
-            }
-            recorded = current.clone();
-            let Some(file) = self.host_file().filter(|file| (2..=4).contains(&file.disks.len())) else { continue };
-            let witness = Witness::new(first.identity.cluster, file.host());
-            if let Ok(Err(error)) = spawn_blocking(move || witness.record(&current)).await {
-                let effect =
-                    "if half of the disks are lost while the process is stopped, its start needs `--replace-drive`";
-                tracing::info!(error = format!("{error:#}"), "there is no witness: {effect}");
-            }
-        }
-    }
-
-    /// Completes a takeover once that is safe, so that the next start can use the disks that this start has left
-    /// closed.
-    pub async fn finish_takeover(self, stop: CancellationToken) {
-        let closed = self.held_closed.read().clone();
-        if !closed.is_empty() {
-            stop.run_until_cancelled(takeover::finish(self.parts.roster.all(), closed)).await;
         }
     }
 

@@ -44,7 +44,7 @@ pub struct RestartNeeded;
 
 impl std::fmt::Display for RestartNeeded {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("the process has to be started again, to continue without the other machine")
+        formatter.write_str("the process has to be started again, to continue without lost disks")
     }
 }
 

@@ -145,22 +145,28 @@ impl Outdated {
     }
 }
 
+/// The disks that a start has continued without.
+#[derive(Clone, Default)]
+pub struct Loss {
+    pub nodes: BTreeSet<NodeId>,
+    /// Those that must stay closed, because together with the second remaining disk they would be a majority of the old
+    /// voters.
+    pub held_closed: BTreeSet<NodeId>,
+}
+
 /// Gives each group that has lost half of its voters to its best replica, if the loss was recorded or the operator has
 /// declared the disks lost. Call it before the groups are opened. It is safe to repeat after a crash.
-///
-/// Returns the nodes that must stay closed, because together with the second remaining disk they would be a majority of
-/// the old voters.
 pub async fn execute(
     disks: &[OpenDisk],
     mut reports: Vec<DiskReport>,
     declared_lost: &BTreeSet<NodeId>,
     known: &[KnownDisk],
     witness: &Witness,
-) -> Result<BTreeSet<NodeId>> {
+) -> Result<Loss> {
     let recorded: BTreeSet<u64> = disks.iter().flat_map(|disk| recorded_loss(&disk.data_dir)).collect();
     let lost: BTreeSet<u64> = declared_lost.iter().map(|node| node.0).chain(recorded.iter().copied()).collect();
     if lost.is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(Loss::default());
     }
     reports.retain(|report| !lost.contains(&report.node));
     let survivors = disks.iter().filter_map(|disk| Some((node_of(disk).filter(|node| !lost.contains(&node.0))?, disk)));
@@ -199,11 +205,29 @@ pub async fn execute(
         lost.contains(node) || survivors.contains_key(&NodeId(*node)) || known.iter().any(|disk| disk.node == *node)
     };
     let may_outvote = |voters: &BTreeSet<u64>| voters.len() >= 4 && voters.iter().all(is_local);
+    let nodes = lost.iter().copied().map(NodeId).collect();
     if reports.iter().flat_map(|report| &report.replicas).flat_map(|replica| &replica.voters).any(may_outvote) {
-        return Ok(recorded.into_iter().map(NodeId).collect());
+        return Ok(Loss { nodes, held_closed: recorded.into_iter().map(NodeId).collect() });
     }
     disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
-    Ok(BTreeSet::new())
+    Ok(Loss { nodes, held_closed: BTreeSet::new() })
+}
+
+/// Returns whether a group on the `survivors` has no majority for lack of `lost` disks alone.
+pub fn waits_for_lost(survivors: &[Arc<LocalNode>], lost: &BTreeSet<NodeId>) -> bool {
+    let waiting = survivors.iter().flat_map(|survivor| survivor.cluster.groups_without_quorum());
+    let mut unreachable = waiting.map(|group| group.unreachable_voters);
+    unreachable.any(|voters| !voters.is_empty() && voters.iter().all(|voter| lost.contains(voter)))
+}
+
+/// Returns whether the next start would take over any group, if the loss were recorded.
+pub async fn is_due(survivors: &[Arc<LocalNode>], lost: &BTreeSet<NodeId>) -> Result<bool> {
+    let mut reports = Vec::new();
+    for survivor in survivors {
+        reports.push(DiskReport::read(survivor.cluster.engine(), survivor.number()).await?);
+    }
+    let plan = recovery::plan_for_local_groups(&reports, &lost.iter().map(|node| node.0).collect());
+    Ok(plan.is_ok_and(|plan| !plan.takeovers.is_empty()))
 }
 
 /// Returns the node whose identity is in the directory.

@@ -18,8 +18,12 @@ use crate::raft::StoredReplica;
 use crate::recovery::{self, Plan, Takeover};
 use crate::testing::until;
 
-/// Kills the only node, and applies a plan in which it continues one group.
 async fn recover(nodes: &mut Nodes, group: GroupId) {
+    recover_at(nodes, group, Level(0)).await;
+}
+
+/// Kills the only node, and applies a plan with this `level`, in which the node continues one group.
+async fn recover_at(nodes: &mut Nodes, group: GroupId, level: Level) {
     let image = nodes.directories[&FIRST].killed();
     nodes.stop(FIRST).await;
     nodes.directories.insert(FIRST, image);
@@ -33,6 +37,7 @@ async fn recover(nodes: &mut Nodes, group: GroupId) {
         without_replica: Vec::new(),
         untouched: Vec::new(),
         unreadable_volumes: Vec::new(),
+        level: level.0,
     };
     for is_new in [true, false] {
         assert_eq!(recovery::apply_with_loss(&plan, FIRST, &engine).await.unwrap(), [(group, is_new)]);
@@ -136,4 +141,13 @@ async fn a_cluster_below_level_4_records_no_loss() {
     recover(&mut nodes, group).await;
     assert_eq!(nodes.on(FIRST).metadata().recovery_state(group).await.unwrap(), RecoveryState::default());
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_has_missed_the_raise_of_the_level_records_the_loss_too() {
+    let mut nodes = Nodes::found_at(Level(3)).await;
+    nodes.newest_level = Level::NEWEST;
+    let group = GroupId(1);
+    recover_at(&mut nodes, group, OwnerChange::KEY_RANGES_LEVEL).await;
+    assert!(nodes.on(FIRST).metadata().recovery_state(group).await.unwrap().round > 0);
 }
