@@ -205,8 +205,13 @@ pub async fn execute(
         lost.contains(node) || survivors.contains_key(&NodeId(*node)) || known.iter().any(|disk| disk.node == *node)
     };
     let may_outvote = |voters: &BTreeSet<u64>| voters.len() >= 4 && voters.iter().all(is_local);
+    // Until the second remaining disk is a voter again, it may have an empty replica, which would vote for a lost disk.
+    let lacks_second_voter = |voters: &[BTreeSet<u64>]| {
+        recorded.len() >= 2 && reports.len() >= 2 && voters.iter().all(|voters| voters.len() < 2)
+    };
     let nodes = lost.iter().copied().map(NodeId).collect();
-    if reports.iter().flat_map(|report| &report.replicas).flat_map(|replica| &replica.voters).any(may_outvote) {
+    let mut replicas = reports.iter().flat_map(|report| &report.replicas);
+    if replicas.any(|replica| replica.voters.iter().any(may_outvote) || lacks_second_voter(&replica.voters)) {
         return Ok(Loss { nodes, held_closed: recorded.into_iter().map(NodeId).collect() });
     }
     disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
@@ -235,15 +240,18 @@ pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
     Some(PeerFiles::new(&disk.data_dir).load().ok()??.identity.node)
 }
 
-/// Removes `peer/lost.json` once every replica knows that the `lost` nodes are no longer voters. The next start may
-/// then use those nodes again.
+/// Removes `peer/lost.json` once every replica knows that the `lost` nodes are no longer voters, and every group has its
+/// second voter back. The next start may then use those nodes again.
 pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
-    let has_lost_voter = |survivor: &Arc<LocalNode>| {
+    let voters_min = survivors.len().min(2);
+    let is_unfinished = |survivor: &Arc<LocalNode>| {
         let has_all_groups = survivor.has_all_groups();
         let groups = survivor.cluster.status().groups;
-        !has_all_groups || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
+        !has_all_groups
+            || groups.iter().any(|group| group.voters.len() < voters_min)
+            || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
     };
-    while survivors.iter().any(|survivor| survivor.failure().is_some() || has_lost_voter(survivor)) {
+    while survivors.iter().any(|survivor| survivor.failure().is_some() || is_unfinished(survivor)) {
         sleep(FINISH_POLL).await;
     }
     if let Err(error) = survivors.iter().try_for_each(|survivor| remove_loss_record(&survivor.data_dir)) {
