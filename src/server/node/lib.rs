@@ -362,7 +362,8 @@ impl Node {
         let serving = tokio::select! {
             serving = Self::begin_serving(&config, &host, starting, &system) => serving,
             () = system.survivor().accepted.cancelled() => Err(anyhow::Error::new(RestartNeeded)),
-            // A setup document may name a bucket in that group.
+            // A group that was split off after a takeover waits for the lost disks. If a setup document names a bucket
+            // in such a group, `begin_serving` cannot succeed without a restart.
             () = host.restart_for_missed_group() => Err(anyhow::Error::new(RestartNeeded)),
         };
         match serving {

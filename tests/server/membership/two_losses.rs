@@ -99,12 +99,18 @@ async fn two_of_four_disks_take_over_by_themselves_or_when_the_others_are_declar
 
     let lost = [&place.data_dirs[0], &place.data_dirs[1]];
     lost.iter().for_each(|data_dir| drop(hide(data_dir)));
-    let mut command = place.command();
+    let log = directory.path().join("log");
+    let mut command = place.command_with_log("info");
+    command.stderr(std::fs::File::create(&log).unwrap());
     lost.iter().for_each(|data_dir| _ = command.arg("--replace-drive").arg(data_dir));
     let node = Node::run(command, &place.data_dirs[2]);
     for name in ["first", "second"] {
         users.verify(&node, name).await;
     }
+    // Disks that are declared lost may have been ahead, so the groups record a loss, which starts a reconciliation.
+    wait("the key ranges are reconciled", || {
+        std::fs::read_to_string(&log).unwrap().contains("the key ranges are reconciled after a recovery")
+    });
 }
 
 /// Both cases spend most of their time waiting for the same timers, so they run side by side.

@@ -86,6 +86,15 @@ pub async fn report(disk: &OpenDisk) -> Option<DiskReport> {
     read.inspect_err(|error| tracing::warn!(node = node.0, %error, "cannot read the groups on the disk")).ok()
 }
 
+/// Reads the groups on the disks of running nodes, whose logs may still change. Fails if any disk cannot be read.
+pub async fn running_reports(nodes: &[Arc<LocalNode>]) -> Result<Vec<DiskReport>> {
+    let mut reports = Vec::new();
+    for node in nodes {
+        reports.push(DiskReport::read(node.cluster.engine(), node.number()).await?);
+    }
+    Ok(reports)
+}
+
 /// Records the loss of the disks that are `missing` at startup, if the other disks have to take over and were up to
 /// date.
 pub fn record_missing(
@@ -199,23 +208,30 @@ pub async fn execute(
         Err(refusal) if recorded.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
         Err(refusal) => tracing::warn!(%refusal, "no disk goes on alone"),
     }
-    // With two voters, the lost disk alone is no majority, so it may return at once. Voters that are spread over several
-    // hosts are never taken over, and may need the lost disk back. A known disk may be one that could not be opened.
+    // A known disk may be one that could not be opened.
     let is_local = |node: &u64| {
         lost.contains(node) || survivors.contains_key(&NodeId(*node)) || known.iter().any(|disk| disk.node == *node)
     };
-    let may_outvote = |voters: &BTreeSet<u64>| voters.len() >= 4 && voters.iter().all(is_local);
-    // Until the second remaining disk is a voter again, it may have an empty replica, which would vote for a lost disk.
-    let lacks_second_voter = |voters: &[BTreeSet<u64>]| {
-        recorded.len() >= 2 && reports.len() >= 2 && voters.iter().all(|voters| voters.len() < 2)
-    };
     let nodes = lost.iter().copied().map(NodeId).collect();
-    let mut replicas = reports.iter().flat_map(|report| &report.replicas);
-    if replicas.any(|replica| replica.voters.iter().any(may_outvote) || lacks_second_voter(&replica.voters)) {
+    if must_stay_closed(&recorded, &reports, is_local) {
         return Ok(Loss { nodes, held_closed: recorded.into_iter().map(NodeId).collect() });
     }
     disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
     Ok(Loss { nodes, held_closed: BTreeSet::new() })
+}
+
+/// Returns whether the disks that are `recorded` as lost could elect a leader with one of the remaining disks. `reports`
+/// are those of the remaining disks, from before this start has taken anything over.
+fn must_stay_closed(recorded: &BTreeSet<u64>, reports: &[DiskReport], is_local: impl Fn(&u64) -> bool) -> bool {
+    // With two voters, the lost disk alone is no majority, so it may return at once. Voters that are spread over several
+    // hosts are never taken over, and may need the lost disk back.
+    let may_outvote = |voters: &BTreeSet<u64>| voters.len() >= 4 && voters.iter().all(&is_local);
+    // Until the second remaining disk is a voter again, it may have an empty replica, which would vote for a lost disk.
+    let lacks_second_voter = |voters: &[BTreeSet<u64>]| {
+        recorded.len() >= 2 && reports.len() >= 2 && voters.iter().all(|voters| voters.len() < 2)
+    };
+    let mut replicas = reports.iter().flat_map(|report| &report.replicas);
+    replicas.any(|replica| replica.voters.iter().any(may_outvote) || lacks_second_voter(&replica.voters))
 }
 
 /// Returns whether a group on the `survivors` has no majority for lack of `lost` disks alone.
@@ -227,10 +243,7 @@ pub fn waits_for_lost(survivors: &[Arc<LocalNode>], lost: &BTreeSet<NodeId>) -> 
 
 /// Returns whether the next start would take over any group, if the loss were recorded.
 pub async fn is_due(survivors: &[Arc<LocalNode>], lost: &BTreeSet<NodeId>) -> Result<bool> {
-    let mut reports = Vec::new();
-    for survivor in survivors {
-        reports.push(DiskReport::read(survivor.cluster.engine(), survivor.number()).await?);
-    }
+    let reports = running_reports(survivors).await?;
     let plan = recovery::plan_for_local_groups(&reports, &lost.iter().map(|node| node.0).collect());
     Ok(plan.is_ok_and(|plan| !plan.takeovers.is_empty()))
 }
@@ -243,13 +256,10 @@ pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
 /// Removes `peer/lost.json` once every replica knows that the `lost` nodes are no longer voters, and every group has its
 /// second voter back. The next start may then use those nodes again.
 pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
-    let voters_min = survivors.len().min(2);
     let is_unfinished = |survivor: &Arc<LocalNode>| {
         let has_all_groups = survivor.has_all_groups();
         let groups = survivor.cluster.status().groups;
-        !has_all_groups
-            || groups.iter().any(|group| group.voters.len() < voters_min)
-            || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
+        !has_all_groups || groups.iter().any(|group| !has_finished(&group.voters, survivors.len(), &lost))
     };
     while survivors.iter().any(|survivor| survivor.failure().is_some() || is_unfinished(survivor)) {
         sleep(FINISH_POLL).await;
@@ -257,6 +267,11 @@ pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
     if let Err(error) = survivors.iter().try_for_each(|survivor| remove_loss_record(&survivor.data_dir)) {
         tracing::warn!(error = format!("{error:#}"), "the lost disks stay closed at the next start");
     }
+}
+
+/// Returns whether a group with these `voters` has completed its takeover from the `lost` nodes.
+fn has_finished(voters: &[NodeId], survivor_count: usize, lost: &BTreeSet<NodeId>) -> bool {
+    voters.len() >= survivor_count.min(2) && voters.iter().all(|voter| !lost.contains(voter))
 }
 
 /// Waits until a volume accepts uploads, but at most `VOLUMES_WAIT_MAX`. The old volumes need both disks, so uploads
@@ -298,3 +313,6 @@ fn remove_loss_record(data_dir: &Path) -> Result<()> {
 fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("peer").join("lost.json")
 }
+
+#[cfg(test)]
+mod takeover_test;

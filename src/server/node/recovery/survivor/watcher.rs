@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::metadata::membership::NodeState;
 use onggi_cluster::peer::FenceState;
-use onggi_cluster::recovery::{self, DiskReport, FenceInputs, FenceStep, Survival};
+use onggi_cluster::recovery::{self, FenceInputs, FenceStep, Survival};
 use onggi_tasks::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,7 @@ use super::request::{Stage, SurvivorAnswer, SurvivorRequest};
 use super::{TWO_HISTORIES, disk_count, plan, save_fence};
 use crate::disks::host::Host;
 use crate::disks::local_node::LocalNode;
+use crate::recovery::takeover;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A group that the takeover has missed waits for this many rounds, so that all of its disks have opened it.
@@ -145,10 +146,7 @@ impl Watcher {
             "another machine of the cluster answers. If a failed disk there keeps groups from their majority, stop \
              that machine first"
         );
-        let mut reports = Vec::new();
-        for node in nodes {
-            reports.push(DiskReport::read(node.cluster.engine(), node.number()).await?);
-        }
+        let reports = takeover::running_reports(nodes).await?;
         let fenced: BTreeSet<u64> = others.iter().map(|other| other.0).collect();
         let survival = plan(&reports, &fenced, &state, disk_count(self.host.directories()))?;
         ensure!(
