@@ -118,6 +118,7 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
         RecoverCommand::Apply { drives, accept_loss: _, plan: path } => {
             let file: PlanFile = read(&path)?;
             ensure!(file.format == FORMAT, "{} was written by an incompatible release of onggi", path.display());
+            file.plan.check_level()?;
             eprint!("{}", unreadable_data(&file.plan));
             for data_dir in &drives.data_dir {
                 let disk = StoppedDisk::open(data_dir).await?;

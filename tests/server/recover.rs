@@ -4,6 +4,8 @@
 use std::path::Path;
 use std::process::Output;
 
+use onggi_types::format::Level;
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::accounts::web::sign_in;
@@ -88,6 +90,25 @@ async fn root_gets_a_new_key_and_password_through_any_node() {
     }
     let nowhere = refusal(&["root", "--data-dir", directory.path().join("nowhere").to_str().unwrap()], &[]);
     assert!(nowhere.contains("is not the data directory of a member"), "{nowhere}");
+}
+
+#[test]
+fn a_plan_of_a_newer_format_level_is_refused_before_any_disk_is_opened() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("plan.json");
+    let nowhere = directory.path().join("nowhere");
+    let refusal_at = |level: u8| {
+        let plan = json!({"cluster": "", "takeovers": [], "without_replica": [], "untouched": [], "level": level});
+        std::fs::write(&path, json!({"format": 1, "plan": plan}).to_string()).unwrap();
+        refusal(&["apply", "--data-dir", nowhere.to_str().unwrap(), "--accept-loss"], &[&path])
+    };
+    let newest = Level::NEWEST.0;
+    let newer = refusal_at(newest + 1);
+    assert!(newer.contains(&format!("at format level {}", newest + 1)), "{newer}");
+    assert!(newer.contains(&format!("only levels up to {newest}")), "{newer}");
+    // A plan of the newest level gets as far as the disk.
+    let supported = refusal_at(newest);
+    assert!(supported.contains("is not the data directory of a member"), "{supported}");
 }
 
 #[test]

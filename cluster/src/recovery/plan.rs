@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -28,6 +29,16 @@ pub struct Plan {
     /// The highest format level in any report.
     #[serde(default)]
     pub level: u8,
+}
+
+impl Plan {
+    /// Refuses a plan whose entries this release cannot write, because they are encoded at the plan's level.
+    pub fn check_level(&self) -> Result<(), PlanRefusal> {
+        if Level(self.level) > Level::NEWEST {
+            return Err(PlanRefusal::NewerLevel { level: self.level, newest: Level::NEWEST.0 });
+        }
+        Ok(())
+    }
 }
 
 /// A forced membership change: `node` becomes the only voter of `group` through a log entry of `term`, provided that
@@ -59,6 +70,11 @@ pub enum PlanRefusal {
          data: add its report, or name it in --lost if it is permanently lost"
     )]
     Unheard { node: u64, group: u32 },
+    #[error(
+        "the plan is for a cluster at format level {level}, but this release of onggi supports only levels up to \
+         {newest}. Nothing was changed: apply the plan with the release that the cluster has last run"
+    )]
+    NewerLevel { level: u8, newest: u8 },
 }
 
 /// Plans an operator's recovery. The longest log takes over the system group even without a vote, because every machine
