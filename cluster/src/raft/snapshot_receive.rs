@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use onggi_tasks::{spawn, spawn_blocking};
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinError;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::snapshot_file::{SnapshotFile, SnapshotFiles};
 use super::snapshot_tables::TableStaging;
@@ -29,8 +29,11 @@ use crate::raft::options::Vote;
 
 /// Maximum number of concurrent transfers. A leader that is refused tries again.
 const TRANSFERS_MAX: usize = 4;
-/// A transfer without a block for this long was abandoned by its sender.
+/// A transfer without a block for this long is discarded when any snapshot is offered.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+/// A transfer without a block for this long is discarded in any case. This is generous, because a sender that is only
+/// slow, for example while it reads past many deleted rows, would fail at the same block each time.
+pub(super) const DISCARD_AFTER: Duration = Duration::from_secs(5 * 60);
 /// Maximum delay of the answer to a block. Its sender gives up after ten seconds.
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The rate limit for repair delays a snapshot by no more than this, whatever its size and the other traffic. The
@@ -90,6 +93,26 @@ struct Receiving {
     next_offset: u64,
     started_at: Instant,
     last_block_at: Instant,
+}
+
+impl Receiving {
+    /// Frees the space of a transfer that has lost its slot without an install. The staging file is emptied through its
+    /// handle instead of removed, because its name may belong to the next transfer by now.
+    async fn discard(self) {
+        let tables = match self.tables {
+            Some(tables) => Some(tables.lock_owned().await),
+            None => None,
+        };
+        let file = self.file;
+        let discard = move || {
+            if let Some(mut tables) = tables {
+                tables.discard();
+            }
+            file.truncate(0).map_err(receive_error)
+        };
+        // After an error, the next transfer of the group or the next start removes the files.
+        let _ = blocking::run("discard snapshot", discard).await;
+    }
 }
 
 /// A completed transfer. The staging file of the group is left alone until this is dropped.
@@ -166,7 +189,7 @@ impl SnapshotReceiver {
         let (file, opening) = created.await?;
         let tables = (form == Form::Stream)
             .then(|| Arc::new(AsyncMutex::new(TableStaging::new(self.files.clone(), group, file.clone()))));
-        Ok(opening.start_receiving(|transfer| Receiving {
+        let transfer = opening.start_receiving(|transfer| Receiving {
             transfer,
             from,
             vote,
@@ -176,7 +199,9 @@ impl SnapshotReceiver {
             next_offset: 0,
             started_at: Instant::now(),
             last_block_at: Instant::now(),
-        }))
+        });
+        drop(spawn(abandon_when_idle(Arc::downgrade(self), from, group, transfer)));
+        Ok(transfer)
     }
 
     /// Writes a block, and returns when the rate limit allows the next one. The last block may be sent again. If
@@ -222,16 +247,18 @@ impl SnapshotReceiver {
     /// Frees the space of a transfer that has failed. Otherwise a full disk would refuse the next transfer, which would
     /// replace the file.
     async fn abandon(&self, from: NodeId, group: GroupId, transfer: u64) {
-        let file = {
+        let receiving = {
             let mut slots = self.slots.lock();
-            let Ok(file) = slots.transfer(from, group, transfer).map(|receiving| receiving.file.clone()) else {
-                return;
-            };
+            let Ok(receiving) = slots.transfer(from, group, transfer).cloned() else { return };
             slots.by_group.remove(&group);
-            file
+            receiving
         };
-        // The caller reports the first error.
-        let _ = blocking::run("discard snapshot", move || file.truncate(0).map_err(receive_error)).await;
+        receiving.discard().await;
+    }
+
+    /// Returns `None` if the transfer has ended, failed or been replaced.
+    fn last_block_at(&self, from: NodeId, group: GroupId, transfer: u64) -> Option<Instant> {
+        self.slots.lock().transfer(from, group, transfer).ok().map(|receiving| receiving.last_block_at)
     }
 
     /// Ends a transfer, and returns the verified file. Fails if blocks are missing.
@@ -317,6 +344,21 @@ impl SnapshotReceiver {
     }
 }
 
+/// Abandons a transfer whose sender has died or given up. While it sleeps, it keeps neither the disk nor a file open.
+async fn abandon_when_idle(receiver: Weak<SnapshotReceiver>, from: NodeId, group: GroupId, transfer: u64) {
+    loop {
+        let Some(receiver) = receiver.upgrade() else { return };
+        let Some(last_block_at) = receiver.last_block_at(from, group, transfer) else { return };
+        if last_block_at.elapsed() >= DISCARD_AFTER {
+            tracing::info!(group = group.0, peer = from.0, "discarding a snapshot whose sender has stopped");
+            receiver.abandon(from, group, transfer).await;
+            return;
+        }
+        drop(receiver);
+        sleep_until(last_block_at + DISCARD_AFTER).await;
+    }
+}
+
 /// Waits until the blocks before are staged, and returns their bytes on the disk. This block is then staged while the
 /// next one is on its way.
 async fn stage_in_background(tables: Arc<AsyncMutex<TableStaging>>, offset: u64, block: Bytes) -> Result<u64> {
@@ -344,8 +386,11 @@ fn may_wait_until(started_at: Instant, fraction: f64, now: Instant) -> Instant {
 impl Slots {
     fn admit(&mut self, group: GroupId) -> Result<()> {
         self.by_group.retain(|_, slot| match slot {
-            Slot::Receiving(receiving) => receiving.last_block_at.elapsed() < IDLE_MAX,
-            Slot::Opening | Slot::Installing(_) => true,
+            Slot::Receiving(receiving) if receiving.last_block_at.elapsed() >= IDLE_MAX => {
+                drop(spawn(receiving.clone().discard()));
+                false
+            }
+            Slot::Opening | Slot::Receiving(_) | Slot::Installing(_) => true,
         });
         match self.by_group.get(&group) {
             Some(Slot::Opening | Slot::Installing(_)) => {
@@ -392,9 +437,15 @@ fn receive_error(source: std::io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use onggi_storage_engine::env::Environment;
+    use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
+    use onggi_storage_engine::rocks::MemoryDatabase;
+    use onggi_storage_engine::{EngineOptions, StorageEngine};
+    use tokio::time::sleep;
+
     use super::*;
     use crate::raft::options::LeaderId;
-    use crate::testing::TestEngine;
+    use crate::testing::{TestEngine, simulate};
 
     const VOTE: Vote = Vote { leader_id: LeaderId { term: 1, node_id: 2 }, committed: true };
 
@@ -435,6 +486,43 @@ mod tests {
             let waits = may_wait_until(started_at, f64::from(percent) / 100.0, at(now)).duration_since(started_at);
             assert_eq!(waits.as_secs(), latest, "{percent} % after {now} s");
         }
+    }
+
+    #[test]
+    fn an_idle_transfer_frees_its_space_and_a_slow_one_continues() {
+        simulate(1, async || {
+            let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+            let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
+            let options = EngineOptions::new("/drive".into());
+            let engine =
+                StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+            let files = SnapshotFiles::from_engine(&engine);
+            let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::fixed(1 << 40))));
+            let group = GroupId(3);
+            let begin = || receiver.begin(NodeId(2), group, VOTE, Form::File, 1000);
+            let send = |transfer: u64, offset: u64| {
+                receiver.block(NodeId(2), group, transfer, offset, Bytes::from(vec![7_u8; 100]))
+            };
+            let staged_bytes = || files.staged_bytes(group).expect("lists");
+
+            begin().await.expect("begins");
+            let transfer = begin().await.expect("replaces the first transfer");
+            for offset in [0, 100] {
+                send(transfer, offset).await.expect("is taken");
+                sleep(DISCARD_AFTER * 3 / 4).await;
+            }
+            assert_eq!(staged_bytes(), 200, "the sender is only slow");
+            sleep(DISCARD_AFTER / 2).await;
+            assert_eq!(staged_bytes(), 0, "the sender has stopped");
+            assert_eq!(send(transfer, 200).await.err().map(|error| error.kind()), Some(ErrorKind::Conflict));
+
+            let transfer = begin().await.expect("begins");
+            send(transfer, 0).await.expect("is taken");
+            sleep(IDLE_MAX).await;
+            receiver.admit(GroupId(4)).expect("admits");
+            sleep(IDLE_MAX).await;
+            assert_eq!(staged_bytes(), 0, "another group was offered");
+        });
     }
 
     /// The call is cancelled, as after a broken connection or a timeout.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use onggi_storage_engine::env::{DiskFile, OpenMode};
 use onggi_storage_engine::rocks::{ColumnFamily, TableWriter};
-use onggi_types::error::{Context, Error, Result};
+use onggi_types::error::{Context, Error, ErrorKind, Result};
 
 use super::snapshot_file::{BlockKind, MAGIC, SnapshotFiles, StagedTable, for_each_pair, push_block, split_block};
 use crate::id::{BlobId, GroupId};
@@ -64,13 +64,22 @@ impl TableStaging {
         }
         match self.stage_piece(offset, piece) {
             Ok(()) => self.received_bytes += piece.len() as u64,
-            Err(error) => {
-                self.state = State::Failed(error);
-                self.open_table = None;
-                // The first error is reported.
-                let _ = self.files.remove_tables(self.group, Some(self.id));
-            }
+            Err(error) => self.fail(error),
         }
+    }
+
+    /// Removes the tables of a transfer that will not be installed. Later pieces are ignored.
+    pub fn discard(&mut self) {
+        if !matches!(self.state, State::Failed(_)) {
+            self.fail(Error::new(ErrorKind::NotFound, "receive snapshot: the transfer was discarded"));
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.state = State::Failed(error);
+        self.open_table = None;
+        // The first error is reported.
+        let _ = self.files.remove_tables(self.group, Some(self.id));
     }
 
     /// Returns the bytes that the snapshot has on the disk so far, or why it has failed. Does not block.

@@ -16,7 +16,7 @@ use super::options::{LeaderId, Vote};
 use super::snapshot::GroupState;
 use super::snapshot_file::{SnapshotEncoder, SnapshotFiles};
 use super::snapshot_install;
-use super::snapshot_receive::{Form, SnapshotReceiver};
+use super::snapshot_receive::{DISCARD_AFTER, Form, SnapshotReceiver};
 use super::snapshot_tables::TableStaging;
 use super::test_nodes::{ANNA, BERTA, Nodes, records};
 use crate::data::RepairRate;
@@ -27,7 +27,7 @@ use crate::metadata::key::{GroupSpace, OwnerSpace, SystemSpace};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::Method;
-use crate::testing::TestEngine;
+use crate::testing::{TestEngine, until};
 
 const GROUP: GroupId = GroupId(1);
 const OWNER: OwnerKey = OwnerKey(7);
@@ -154,6 +154,28 @@ async fn a_damaged_piece_or_a_retirement_ends_a_stream_and_leaves_no_table() {
     staging.push(0, &pieces[0]);
     staging.staged_bytes().expect_err("the group has left");
     assert_eq!(count_files(&files), 0);
+}
+
+#[tokio::test]
+async fn a_stream_whose_sender_has_stopped_leaves_no_table() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let pieces = fill(&directories[0].open().await);
+    let target = directories[1].open().await;
+    let files = SnapshotFiles::from_engine(&target);
+    let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::fixed(1 << 40))));
+    let vote = Vote { leader_id: LeaderId { term: 1, node_id: ANNA.0 }, committed: true };
+    let transfer = receiver.begin(ANNA, GROUP, vote, Form::Stream, 3 << 20).await.expect("begins");
+    // The second call is answered once the first has staged the piece.
+    for _ in 0..2 {
+        receiver.block(ANNA, GROUP, transfer, 0, Bytes::from(pieces[0].clone())).await.expect("is taken");
+    }
+    assert_eq!(count_files(&files), 2);
+
+    tokio::time::pause();
+    tokio::time::advance(DISCARD_AFTER).await;
+    tokio::time::resume();
+    until("the space is free", async || files.staged_bytes(GROUP).expect("lists") == 0).await;
+    assert_eq!(count_files(&files), 1, "only the empty staging file stays");
 }
 
 #[tokio::test(flavor = "multi_thread")]
