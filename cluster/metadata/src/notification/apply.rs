@@ -6,6 +6,7 @@ use bytes::Bytes;
 use onggi_types::format::{Level, Record};
 
 use crate::apply::{Decision, Draft};
+use crate::bucket;
 use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::OwnerKey;
@@ -51,8 +52,16 @@ fn append(draft: &mut Draft<'_>, space: OwnerSpace, target: &str, event: &EventR
     Ok(())
 }
 
-/// The bucket need not exist any more, because events outlive their bucket.
+/// The bucket need not exist any more, because events outlive their bucket. If the name has left this key range since it
+/// was read, the event is sent from here.
 pub(crate) fn queue(draft: &mut Draft<'_>, owner: OwnerKey, event: &QueueEvent) -> Decision<Outcome> {
+    if let Some(record) = bucket::query::bucket(draft.view(), owner, &event.bucket)?
+        && let Some(names) = record.range.as_ref().and_then(|range| range.names.as_ref())
+        && names.contains(&event.key)
+    {
+        // During a move, an open range indexes the event, which then moves with the earlier events of its name.
+        BucketDraft::open(draft, owner, record.id)?;
+    }
     append(draft, OwnerSpace(owner), &event.target, &EventRecord::from(event.clone()))?;
     Ok(Outcome::Done)
 }
