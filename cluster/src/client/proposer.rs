@@ -60,6 +60,10 @@ impl Proposer {
         self.routing.reaches_majority(self.routing.placement.group_of(owner))
     }
 
+    pub fn reaches_any_voter(&self, group: GroupId) -> bool {
+        self.routing.reaches_any_voter(group)
+    }
+
     pub fn led_groups(&self) -> BTreeMap<GroupId, Option<u64>> {
         self.routing
             .groups

@@ -132,6 +132,12 @@ impl Routing {
         voters.is_empty() || 2 * reached > voters.len()
     }
 
+    pub fn reaches_any_voter(&self, group: GroupId) -> bool {
+        let placement = self.placement.current();
+        let voters = placement.voters(group);
+        voters.is_empty() || voters.iter().any(|voter| self.is_up(*voter))
+    }
+
     /// Fails once this node is stopping. A call that went on would delay the stop, and keep the disk from being opened
     /// again.
     pub fn check_running(&self) -> Result<()> {

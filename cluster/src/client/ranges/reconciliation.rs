@@ -142,12 +142,14 @@ impl MetadataClient {
         Err(error)
     }
 
-    /// Returns whether the group of a key is unreachable, and the operator has drained or removed all its disks.
+    /// Returns whether all voters of a key's group are down, and the operator has drained or removed them. A lost
+    /// majority is not enough, because one voter can recover the group, with the blobs that it has borrowed.
     fn is_given_up(&self, key: OwnerKey) -> bool {
         let placement = self.inner.proposer.placement();
         let is_leaving =
             |voter: &NodeId| placement.nodes.get(voter).is_some_and(|node| node.state != NodeState::Active);
-        !self.inner.proposer.reaches_owner(key) && placement.voters(placement.group_of(key)).iter().all(is_leaving)
+        let group = placement.group_of(key);
+        !self.inner.proposer.reaches_any_voter(group) && placement.voters(group).iter().all(is_leaving)
     }
 
     fn remaining_parts(&self) -> Vec<RangeRecord> {
@@ -376,7 +378,7 @@ impl MetadataClient {
         let mut recount = if has_all_keys {
             Recount::new(self.read_keys(user, |_, owner| Ok(owner)).await?)
         } else {
-            Recount::of_remaining(self.remaining_keys(user).await?)
+            Recount::from_remaining(self.remaining_keys(user).await?)
         };
         while let Some(cursor) = recount.next_read() {
             let page = self.read(Route::Owner(cursor.owner), move |view| cursor.read(view, PAGE_REFERENCES)).await?;

@@ -279,7 +279,7 @@ fn a_recount_without_some_keys_adds_lost_loans_and_removes_none() {
 
     let keys = groups.keys();
     groups.settle_messages(&keys);
-    groups.run_recount(&keys, Recount::of_remaining(keys.iter().copied().filter(|key| *key != unreadable.owner)));
+    groups.run_recount(&keys, Recount::from_remaining(keys.iter().copied().filter(|key| *key != unreadable.owner)));
     groups.delete(home, "a", VersionSelector::Latest);
     groups.delete(home, "b", VersionSelector::Latest);
     assert!(groups.group(home.owner).freed.is_empty());

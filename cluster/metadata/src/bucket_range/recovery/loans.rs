@@ -79,7 +79,7 @@ impl Recount {
 
     /// Like `new`, for a user whose other keys cannot be read. These may have borrowed any blob, so the key in the id of
     /// a blob never gets fewer loans.
-    pub fn of_remaining(keys: impl IntoIterator<Item = OwnerKey>) -> Self {
+    pub fn from_remaining(keys: impl IntoIterator<Item = OwnerKey>) -> Self {
         Self { has_all_keys: false, ..Self::new(keys) }
     }
 

@@ -1,0 +1,139 @@
+//! A reconciliation leaves out a group whose disks are all lost and drained.
+
+use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, large, stop_all, three_nodes};
+use crate::id::{GroupId, NodeId, OwnerKey, TokenId};
+use crate::metadata::bucket_range::recovery::loans::LoanCount;
+use crate::metadata::bucket_range::recovery::{RecoveryChange, Repair};
+use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
+use crate::metadata::command::{Change, GroupChange};
+use crate::metadata::key::BucketSpace;
+use crate::metadata::membership::{GroupRecord, NewNode, NodeState, NodeUpdate};
+use crate::metadata::object::ReferenceRecord;
+use crate::metadata::outcome::Outcome;
+use crate::metadata::system_change::SystemChange;
+use crate::testing::{create_user, new_node, until};
+
+/// The voters of the lost group. They have no weight, so they hold nothing else. Only the first one ever runs.
+const LOST_DISKS: [NodeId; 2] = [NodeId(4), NodeId(5)];
+
+async fn commit_system(nodes: &Nodes, change: SystemChange) -> Outcome {
+    nodes.on(FIRST).metadata().commit(Change::System(change)).await.unwrap()
+}
+
+/// Gives the keys from `boundary` on to a new group, and returns that.
+async fn split_group(nodes: &Nodes, boundary: OwnerKey) -> GroupId {
+    let map = nodes.on(FIRST).placement().map.clone();
+    let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
+    let begun = commit_system(nodes, begin).await;
+    let Outcome::SplitBegun { child } = begun else { panic!("{begun:?}") };
+    let has_child = |node: &NodeId| {
+        let cluster = nodes.on(*node);
+        cluster.placement().group_of(boundary) == child && cluster.groups().find(child).is_some()
+    };
+    nodes.wait("every node has the new group", || ALL.iter().all(has_child)).await;
+    child
+}
+
+/// Returns the bucket of a new user who has no key in the group `avoided`.
+async fn bucket_of_other_user(nodes: &Nodes, avoided: GroupId) -> TestBucket {
+    let cluster = nodes.on(FIRST).clone();
+    let mut number = 0;
+    let user = loop {
+        number += 1;
+        let created = create_user(&cluster, &format!("user{number}")).await;
+        let Outcome::UserCreated { user } = created else { panic!("{created:?}") };
+        if cluster.placement().group_of(user.owner_key()) != avoided {
+            break user;
+        }
+    };
+    let created = cluster.metadata().create_bucket(user, "other".to_owned(), String::new()).await.unwrap();
+    let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
+    TestBucket { cluster, home: BucketSpace::for_user(user, bucket) }
+}
+
+/// Records `LOST_DISKS` as the voters of a group, which makes the other nodes delete their replicas, and drains them.
+async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
+    for node in LOST_DISKS {
+        let token = TokenId([node.0 as u8; 16]);
+        let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
+        assert_eq!(commit_system(nodes, create).await, Outcome::Done);
+        let admit = SystemChange::AdmitNode { token, node: NewNode { weight: 0, ..new_node(node) } };
+        assert_eq!(commit_system(nodes, admit).await, Outcome::NodeAdmitted { node });
+    }
+    nodes.run(LOST_DISKS[0]).await;
+    let nodes = &*nodes;
+    until("the replicas are deleted", async || {
+        let current = nodes.on(FIRST).placement().groups.get(&group).unwrap().clone();
+        // The rebalancer may call the group back before all replicas are gone.
+        if current.target != LOST_DISKS {
+            let record = GroupRecord::settled(group, LOST_DISKS.to_vec());
+            commit_system(nodes, SystemChange::SetGroup { record, expected_step: current.step }).await;
+        }
+        ALL.iter().all(|node| nodes.on(*node).groups().find(group).is_none())
+    })
+    .await;
+    for node in LOST_DISKS {
+        let update = NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() };
+        assert_eq!(commit_system(nodes, SystemChange::UpdateNode { node, update }).await, Outcome::Done);
+    }
+    let is_drained = |node: &NodeId| {
+        nodes.on(FIRST).placement().nodes.get(node).is_some_and(|record| record.state == NodeState::Draining)
+    };
+    nodes.wait("the first node knows of the drains", || LOST_DISKS.iter().all(is_drained)).await;
+    assert_eq!(nodes.on(FIRST).placement().voters(group), LOST_DISKS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_ends_without_a_group_that_is_given_up_and_keeps_borrowed_blobs() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.split("m").await;
+    let lost_range = bucket.split("t").await;
+    // The middle range borrows from the home and from the lost range, and the lost range borrows from the home.
+    for (source, target) in [("a", "n"), ("y", "o"), ("b", "x")] {
+        bucket.put(source, &large()).await;
+        assert_written(&bucket.copy(source, target).await);
+    }
+    let lent_to_survivor = bucket.blob_of("a").await;
+    let lent_to_lost_range = bucket.blob_of("b").await;
+    let lost_group = split_group(&nodes, lost_range.owner).await;
+    let other = bucket_of_other_user(&nodes, lost_group).await;
+    let other_move = other.move_names(other.home, Edge::Upper, Goal::Boundary("m".to_owned())).await;
+
+    strand_on_drained_disks(&mut nodes, lost_group).await;
+    let metadata = bucket.cluster.metadata();
+    assert!(metadata.check_reconciled().await.is_err(), "a group was given up although one of its voters is up");
+
+    // Both homes are recovered, and the first one has lost a loan. No round can begin yet.
+    for owner in [home.owner, other.home.owner] {
+        let change = GroupChange::Recovery(RecoveryChange::EntriesDiscarded);
+        let recorded = metadata.commit(Change::Group { group: metadata.group_of(owner), change }).await;
+        assert_eq!(recorded.unwrap(), Outcome::Done);
+    }
+    let round = metadata.recovery_state(metadata.group_of(home.owner)).await.unwrap().round;
+    let repair = Repair::SetLoans(vec![LoanCount { blob: lent_to_survivor, lent: 0 }]);
+    assert_eq!(metadata.commit_range(home.owner, RangeChange::Repair { round, repair }).await.unwrap(), Outcome::Done);
+    assert_eq!(bucket.reference(home, lent_to_survivor).await, Some(ReferenceRecord::own(1)));
+
+    nodes.stop(LOST_DISKS[0]).await;
+    metadata.request_reconciliation().await.unwrap();
+    until("the round ends", async || metadata.check_reconciled().await.is_ok()).await;
+
+    for (range, key) in [(other.home, "a"), (other.home.sibling(other_move.target), "x")] {
+        let content = other.store(range, &SMALL, false).await;
+        assert_written(&other.commit_put(range, key, content).await);
+    }
+    // Neither a delete nor the sweep frees a blob that has a reference under the key in its id.
+    for (key, blob) in [("a", lent_to_survivor), ("b", lent_to_lost_range)] {
+        bucket.delete(key).await;
+        let loan = ReferenceRecord { count: 1, lender: None, lent: 1 };
+        assert_eq!(bucket.reference(home, blob).await, Some(loan), "the blob of {key}");
+    }
+    for key in ["n", "o"] {
+        assert_eq!(bucket.get(key).await, large(), "{key}");
+    }
+    drop((bucket, other, metadata));
+    stop_all(nodes).await;
+}
