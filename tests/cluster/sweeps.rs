@@ -37,6 +37,9 @@ async fn referenced_blobs_stay_on_every_node() {
         let body = ByteStream::from(pattern(OBJECT_BYTES, number as u64));
         client.put_object().bucket(&bucket.name).key(object).body(body).send().await.unwrap();
     }
+    // A write is acknowledged with two copies. The third may come by a repair that no queue shows yet.
+    let has_all_chunks = |status: &Value| status["chunks"]["chunks"].as_u64().unwrap() >= objects.len() as u64;
+    block_in_place(|| wait_for_all(&fleet, "the node has a copy of each object", has_all_chunks));
     let stored = Instant::now();
     let client = with_retries(&bucket.client(&fleet.members[0].s3));
     client.delete_object().bucket(&bucket.name).key(DELETED).send().await.unwrap();

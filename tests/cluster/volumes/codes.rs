@@ -9,10 +9,12 @@ use crate::fleet::Fleet;
 use crate::member::{FleetOptions, Member};
 use crate::proof::rounds;
 use crate::s3_client::pattern;
+use crate::until::until;
 
 const LARGE_OBJECTS: usize = 10;
 const LARGE_BYTES: usize = 2 << 20;
-/// The most bytes on disk for a hundred bytes of large objects. 6+2 shards take 133.
+/// The fewest and the most bytes on disk for a hundred bytes of large objects. 6+2 shards take 133.
+const STORED_PERCENT_MIN: usize = 130;
 const STORED_PERCENT_MAX: usize = 140;
 const ZONES: [&str; 3] = ["rack-0", "rack-1", "rack-2"];
 /// The flag places the founder. The zone of a join token takes precedence over it.
@@ -112,8 +114,14 @@ async fn store_large_objects(fleet: &Fleet, user: &User) -> Stored {
         user.store(&key, &body).await;
         stored.insert(key, body);
     }
-    let percent = (100 * (on_disks() - before)).div_ceil(LARGE_OBJECTS * LARGE_BYTES);
-    assert!((130..=STORED_PERCENT_MAX).contains(&percent), "the disks have {percent} % of the objects' bytes");
+    // A write leaves out a slow or stalled disk, which gets its shard by a later repair.
+    let mut percent: usize = 0;
+    until(&format!("the disks have {STORED_PERCENT_MIN} % of the objects' bytes"), async || {
+        percent = (100 * (on_disks() - before)).div_ceil(LARGE_OBJECTS * LARGE_BYTES);
+        percent >= STORED_PERCENT_MIN
+    })
+    .await;
+    assert!(percent <= STORED_PERCENT_MAX, "the disks have {percent} % of the objects' bytes");
     stored
 }
 
