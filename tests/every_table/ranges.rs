@@ -200,6 +200,7 @@ fn check_in_flight(records: &Records) {
             Message::Loans(_) => "loans",
             Message::Write(_) => "write",
             Message::Renamed(_) => "renamed",
+            Message::Nameless { .. } => panic!("only an earlier release stores rows without their names"),
         });
     }
     assert_eq!(kinds, BTreeSet::from(["settings", "parcel", "loans", "write", "renamed"]));

@@ -10,6 +10,7 @@ pub mod listing;
 pub mod map;
 pub mod message;
 pub(crate) mod name_index;
+mod nameless;
 mod parcel;
 mod partial;
 pub mod query;

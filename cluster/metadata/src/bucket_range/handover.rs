@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket_range::message::{self, Message};
+use crate::bucket_range::nameless::Copies;
 use crate::bucket_range::parcel::{self, MovedRow, Parcel, Size};
 use crate::bucket_range::{
     BucketRange, Edge, Goal, Moving, NameRange, ParcelLimit, Phase, RangeMove, Refill, Remainder, SettingsCopy,
@@ -51,10 +52,18 @@ pub(super) fn step(
         stored.partial.clone_from(&range.partial);
     }
     let indexed = bucket.indexed_range();
+    let mut copies = Copies::new(limit);
     if let Phase::Indexing { from } = &moving.phase {
-        moving.phase = indexed.fill(bucket.draft, from)?.map_or(Phase::Sending, |from| Phase::Indexing { from });
+        let next = indexed.fill(bucket.draft, from, &mut copies)?;
+        moving.phase = next.map_or(Phase::Sending, |from| Phase::Indexing { from });
     }
-    if moving.phase == Phase::Sending && !send_parcel(&mut bucket, &mut range, &mut moving, range_move, limit)? {
+    if !copies.rows.is_empty() {
+        let target = bucket.space.sibling(range_move.target);
+        check_can_send(&bucket, &range, &moving, target)?;
+        send_settings(&mut bucket, &range, target)?;
+        let message = Message::Nameless { bucket: target.bucket, rows: copies.rows };
+        moving.last_message = message::send(bucket.draft, owner, target.owner, message)?;
+    } else if moving.phase == Phase::Sending && !send_parcel(&mut bucket, &mut range, &mut moving, range_move, limit)? {
         moving.phase = Phase::Clearing { from: Bytes::new() };
     }
     range.moving = match &moving.phase {
@@ -104,6 +113,31 @@ fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> B
     range
 }
 
+/// Refused with `RangeBusy` while the bucket is closed, or the last message of the move is not acknowledged.
+fn check_can_send(
+    bucket: &BucketDraft<'_, '_>,
+    range: &BucketRange,
+    moving: &Moving,
+    target: BucketSpace,
+) -> Decision<()> {
+    let link = query::link(bucket.draft.view(), bucket.space.owner, target.owner)?;
+    // The bucket is not dropped during a reconciliation, which has to move its names.
+    let is_closed = range.shared.is_closed && !bucket.draft.recovery.is_reconciling();
+    if is_closed || link.acknowledged < moving.last_message { Err(Refusal::RangeBusy.into()) } else { Ok(()) }
+}
+
+/// Sends the settings, which create the target. They precede every other message of a move, because a target that a
+/// recovery has lost would discard all further ones.
+fn send_settings(bucket: &mut BucketDraft<'_, '_>, range: &BucketRange, target: BucketSpace) -> Result<()> {
+    // The copy must have the state of the range, which a bucket gets with its first move.
+    bucket.put_range(range.clone());
+    if let Some(settings) = SettingsCopy::read(bucket.draft.view(), bucket.space)? {
+        let message = Message::Settings { bucket: target.bucket, settings };
+        message::send(bucket.draft, bucket.space.owner, target.owner, message)?;
+    }
+    Ok(())
+}
+
 /// Gives up the next names, or sends more of a partial name. Returns `false` if no further parcel follows.
 fn send_parcel(
     bucket: &mut BucketDraft<'_, '_>,
@@ -114,12 +148,7 @@ fn send_parcel(
 ) -> Decision<bool> {
     let space = bucket.space;
     let target = space.sibling(moving.remainder.as_ref().map_or(range_move.target, |remainder| remainder.target));
-    let link = query::link(bucket.draft.view(), space.owner, target.owner)?;
-    // The bucket is not dropped during a reconciliation, which has to move its names.
-    let is_closed = range.shared.is_closed && !bucket.draft.recovery.is_reconciling();
-    if is_closed || link.acknowledged < moving.last_message {
-        return Err(Refusal::RangeBusy.into());
-    }
+    check_can_send(bucket, range, moving, target)?;
     let mut is_stopped = false;
     let packed = if let Some((names, remainder)) = range.partial.take().zip(moving.remainder.take()) {
         is_stopped = remainder.is_stopped;
@@ -139,13 +168,7 @@ fn send_parcel(
     range.partial = has_more.then(|| packed.names.clone());
     moving.remainder = packed.next.map(|from| Remainder { target: target.bucket, from, is_stopped });
     moving.moved_entries += packed.entries;
-    // The copy must have the state of the range, which a bucket gets with its first move.
-    bucket.put_range(range.clone());
-    // Every parcel follows the settings, because a target that a recovery has lost would discard all further parcels.
-    if let Some(settings) = SettingsCopy::read(bucket.draft.view(), space)? {
-        let message = Message::Settings { bucket: target.bucket, settings };
-        message::send(bucket.draft, space.owner, target.owner, message)?;
-    }
+    send_settings(bucket, range, target)?;
     let parcel = Parcel {
         target: target.bucket,
         settings_version: range.shared.version,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::apply::{Decision, Draft};
 use crate::bucket_range::cargo::{self, ReturnedLoan};
 use crate::bucket_range::forward::{self, ForwardedWrite, RenameResult};
+use crate::bucket_range::nameless::{self, NamelessRow};
 use crate::bucket_range::parcel::{self, Parcel};
 use crate::bucket_range::{SettingsCopy, query, settings};
 use crate::error::Result;
@@ -57,6 +58,8 @@ pub enum Message {
     Write(Box<ForwardedWrite>),
     #[tag(5)]
     Renamed(RenameResult),
+    #[tag(6)]
+    Nameless { bucket: BucketId, rows: Vec<NamelessRow> },
 }
 
 impl MessageRecord {
@@ -64,7 +67,7 @@ impl MessageRecord {
     /// message itself.
     pub fn blobs_mut(&mut self) -> Vec<(&mut Content, u64)> {
         let mut contents: Vec<(&mut Content, u64)> = match &mut self.message {
-            Message::Settings { .. } | Message::Renamed(_) => Vec::new(),
+            Message::Settings { .. } | Message::Renamed(_) | Message::Nameless { .. } => Vec::new(),
             Message::Parcel(parcel) => parcel.rows.iter_mut().flat_map(|row| row.cargo.contents_mut()).collect(),
             Message::Loans(loans) => loans.iter_mut().map(|loan| (&mut loan.content, loan.bytes)).collect(),
             Message::Write(write) => write.cargo.contents_mut(),
@@ -143,6 +146,7 @@ fn receive(
         Message::Loans(loans) => Ok(loans.iter().try_for_each(|loan| cargo::take_back(draft, owner, loan))?),
         Message::Write(write) => forward::receive(draft, owner, from, *write, is_abandoned),
         Message::Renamed(result) => forward::finish_rename(draft, owner, &result),
+        Message::Nameless { bucket, rows } => Ok(nameless::store(draft, BucketSpace::new(owner, bucket), rows)?),
     }
 }
 

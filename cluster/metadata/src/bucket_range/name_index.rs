@@ -7,6 +7,7 @@ use bytes::Bytes;
 use onggi_types::format::Record;
 
 use crate::apply::Draft;
+use crate::bucket_range::nameless::Copies;
 use crate::error::Result;
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, ReplicationKey};
 use crate::notification::EventRecord;
@@ -95,16 +96,19 @@ impl IndexedRange {
         ]
     }
 
-    /// Indexes one batch of rows from the stored key `from` on. Returns where to continue, or `None` at the end.
-    pub(super) fn fill(&self, draft: &mut Draft<'_>, from: &[u8]) -> Result<Option<Bytes>> {
+    /// Indexes one batch of rows from the stored key `from` on, and adds those without a name to `copies`. Returns where to
+    /// continue, or `None` at the end.
+    pub(super) fn fill(&self, draft: &mut Draft<'_>, from: &[u8], copies: &mut Copies) -> Result<Option<Bytes>> {
         let mut rows_left = draft.batch_size();
         for table in self.tables().into_iter().filter(|table| from < table.to.as_slice()) {
             for row_key in first_keys(draft.view(), &table.starting_at(from.to_vec()), rows_left + 1)? {
-                if rows_left == 0 {
+                if rows_left == 0 || copies.is_full() {
                     return Ok(Some(row_key.into()));
                 }
                 rows_left -= 1;
-                self.add(draft, &row_key)?;
+                if let Some(value) = self.add(draft, &row_key)? {
+                    copies.add(row_key, value, draft.earliest_ms)?;
+                }
             }
         }
         Ok(None)
@@ -119,13 +123,12 @@ impl IndexedRange {
         Ok(next.map(Bytes::from))
     }
 
-    fn add(&self, draft: &mut Draft<'_>, row_key: &[u8]) -> Result<()> {
-        if let Some(value) = draft.view().get(row_key)?
-            && let Some(name) = self.name_of(row_key, &value)?
-        {
-            draft.put_mark(self.space.name_index(&name, row_key));
-        }
-        Ok(())
+    /// Indexes a row. Returns its value instead if it has no name of this range.
+    fn add(&self, draft: &mut Draft<'_>, row_key: &[u8]) -> Result<Option<Bytes>> {
+        let Some(value) = draft.view().get(row_key)? else { return Ok(None) };
+        let Some(name) = self.name_of(row_key, &value)? else { return Ok(Some(value)) };
+        draft.put_mark(self.space.name_index(&name, row_key));
+        Ok(None)
     }
 }
 
@@ -135,7 +138,7 @@ pub(super) fn add_written_rows(draft: &mut Draft<'_>) -> Result<()> {
         let tables = range.tables();
         let is_indexed = |key: &&[u8]| tables.iter().any(|table| table.bounds().contains(key));
         let written: Vec<Vec<u8>> = draft.changed_keys().filter(is_indexed).map(<[u8]>::to_vec).collect();
-        written.iter().try_for_each(|row_key| range.add(draft, row_key))?;
+        written.iter().try_for_each(|row_key| range.add(draft, row_key).map(drop))?;
     }
     Ok(())
 }

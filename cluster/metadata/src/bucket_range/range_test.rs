@@ -27,7 +27,9 @@ mod groups;
 mod large_names;
 mod listings;
 mod model;
+mod nameless;
 mod recoveries;
+mod reports;
 mod requests;
 mod rows;
 

@@ -116,6 +116,12 @@ pub(crate) fn remember(
     Ok(())
 }
 
+impl RenameRecord {
+    pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
+        self.renamed_ms + REPEAT_MS_MAX < now_ms
+    }
+}
+
 impl Rename<'_> {
     pub(crate) fn digest(&self) -> [u8; 16] {
         let mut encoder = Encoder::new();
@@ -143,7 +149,7 @@ fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, token_key: &[u8]) -> Re
             }
             checked += 1;
             match RenameRecord::from_bytes(value) {
-                Ok(previous) if previous.renamed_ms + REPEAT_MS_MAX < now_ms => expired.push(key.to_vec()),
+                Ok(previous) if previous.is_expired(now_ms) => expired.push(key.to_vec()),
                 Ok(_) => {}
                 Err(error) => unreadable = Some(error),
             }

@@ -124,7 +124,7 @@ impl MetadataClient {
         let step =
             RangeChange::StepMove { home: home.bucket, range_move: range_move.clone(), delivered, limit: pace.limit() };
         let stepped = self.commit_range(source, step).await;
-        // A step that only indexes, or is refused, says nothing about the time of a parcel.
+        // A step that follows no message, or is refused, says nothing about the time of a parcel.
         if delivered.is_some() && matches!(stepped, Ok(Outcome::MoveStepped { .. })) {
             pace.record(started_at.elapsed());
         }

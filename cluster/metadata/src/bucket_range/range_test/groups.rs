@@ -243,8 +243,13 @@ impl Groups {
     /// Replaces the state of a range without a command.
     pub(super) fn overwrite_range(&mut self, space: BucketSpace, range: BucketRange) {
         let record = BucketRecord { range: Some(Box::new(range)), ..self.bucket(space).unwrap() };
-        let group = self.owners.get_mut(&group_number(space.owner)).unwrap();
-        group.records.put(space.bucket(), record.to_bytes_at(Level::NEWEST));
+        self.overwrite(space.owner, space.bucket(), &record);
+    }
+
+    /// Stores a row without a command.
+    pub(super) fn overwrite(&mut self, key: OwnerKey, row_key: Vec<u8>, record: &impl Record) {
+        let group = self.owners.get_mut(&group_number(key)).unwrap();
+        group.records.put(row_key, record.to_bytes_at(Level::NEWEST));
     }
 
     /// Returns the ranges of the map that exist, each with its names.

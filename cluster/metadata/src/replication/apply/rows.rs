@@ -31,6 +31,12 @@ const ABSENCE_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 /// Expired records that are deleted with each new one. More than one, so that they do not pile up.
 const CLEARED_MAX: usize = 4;
 
+impl AbsentVersionRecord {
+    pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
+        self.since_ms < now_ms.saturating_sub(ABSENCE_KEPT_MS)
+    }
+}
+
 impl BucketDraft<'_, '_> {
     pub(crate) fn absence(&self, version: VersionId) -> Result<Option<Absence>> {
         let record: Option<AbsentVersionRecord> = self.draft.get(&self.space.absent_version(version))?;
@@ -75,10 +81,10 @@ impl BucketDraft<'_, '_> {
 
     fn old_absences(&self) -> Result<Vec<Vec<u8>>> {
         let mut old = Vec::new();
-        let before_ms = self.forgotten_before();
+        let now_ms = self.draft.earliest_ms;
         // Sorted by version, and so nearly by time: all records after a young one are young.
         self.draft.view().scan(self.space.absent_versions().bounds(), &mut |row_key, value| {
-            let is_old = AbsentVersionRecord::from_bytes(value).is_ok_and(|record| record.since_ms < before_ms);
+            let is_old = AbsentVersionRecord::from_bytes(value).is_ok_and(|record| record.is_expired(now_ms));
             if !is_old || old.len() == CLEARED_MAX {
                 return ControlFlow::Break(());
             }
