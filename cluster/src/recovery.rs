@@ -18,6 +18,8 @@ pub use survivor::{
     next_fence_step, retired_disks, was_missed,
 };
 
+use std::collections::BTreeSet;
+
 use onggi_storage_engine::StorageEngine;
 use onggi_types::format::{Level, Record};
 
@@ -47,22 +49,24 @@ pub async fn apply(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<
 /// Like `apply`, for a plan that may discard committed entries. Each group records that in its next entry, so that the
 /// cluster reconciles its key ranges (docs/internals/key-ranges.md).
 pub async fn apply_with_loss(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<Vec<(GroupId, bool)>> {
-    let done = apply(plan, node, engine).await?;
+    let mut done = Vec::new();
     for takeover in plan.takeovers.iter().filter(|takeover| takeover.node == node.0) {
         let group = GroupId(takeover.group);
         // This disk may have been away since before the level was raised.
         let level = stored_level(engine, group).await?.max(Level(plan.level));
-        if level < OwnerChange::KEY_RANGES_LEVEL {
-            continue;
-        }
-        let position = LogPosition { term: takeover.term, leader: node.0, index: takeover.end.index + 1 };
-        // No other request of the group has this id, because those begin with their time.
-        let request = RequestId((u128::from(position.term) << 64 | u128::from(position.index)).to_be_bytes());
-        let change = Change::Group { group, change: GroupChange::Recovery(RecoveryChange::EntriesDiscarded) };
-        let command = Command::new(request, 0, change).encode_at(level);
-        StoredReplica::append_after_takeover(engine, group, position, command).await?;
+        let loss = (level >= OwnerChange::KEY_RANGES_LEVEL).then(|| loss_command(takeover).encode_at(level));
+        let (end, term) = (takeover.end, takeover.term);
+        let result = StoredReplica::take_over_with(engine, group, node, end, term, &BTreeSet::new(), loss).await?;
+        done.push((group, result == TakeOver::Done));
     }
     Ok(done)
+}
+
+fn loss_command(takeover: &Takeover) -> Command {
+    // No other request of the group has this id, because those begin with their time.
+    let request = RequestId((u128::from(takeover.term) << 64 | u128::from(takeover.end.index + 1)).to_be_bytes());
+    let change = GroupChange::Recovery(RecoveryChange::EntriesDiscarded);
+    Command::new(request, 0, Change::Group { group: GroupId(takeover.group), change })
 }
 
 /// Returns the cluster's format level, as far as the group and this disk's copy of the system group know it.

@@ -131,10 +131,11 @@ impl StoredReplica {
         end: LogPosition,
         term: u64,
     ) -> Result<TakeOver> {
-        Self::take_over_with(engine, group, node, end, term, &BTreeSet::new()).await
+        Self::take_over_with(engine, group, node, end, term, &BTreeSet::new(), None).await
     }
 
-    /// Like `take_over`, but the disks in `others` stay voters. Their logs must not end after `end`.
+    /// Like `take_over`, but the disks in `others` stay voters. Their logs must not end after `end`. A `first_command`
+    /// follows in the same write, so that no crash leaves the takeover without it.
     pub async fn take_over_with(
         engine: &StorageEngine,
         group: GroupId,
@@ -142,13 +143,14 @@ impl StoredReplica {
         end: LogPosition,
         term: u64,
         others: &BTreeSet<u64>,
+        first_command: Option<Bytes>,
     ) -> Result<TakeOver> {
         let leader_id = LeaderId { term, node_id: node.0 };
         let log_id = LogId { leader_id, index: end.index + 1 };
         let stored = Self::read(engine, group).await?;
         let context = |problem: &str| format!("take over group {}: {problem}", group.0);
         match stored.map(|replica| replica.end) {
-            // `append_after_takeover` may have added an entry.
+            // A `first_command` may follow the takeover.
             Some(found) if found == position(&log_id) || found == position(&following(log_id)) => {
                 return Ok(TakeOver::AlreadyDone);
             }
@@ -165,24 +167,12 @@ impl StoredReplica {
         engine.log_store().save_vote(group.0, vote.to_bytes()).await?;
         let voters: BTreeSet<u64> = others.iter().copied().chain([node.0]).collect();
         let membership = Membership::new_with_defaults(vec![voters], []);
-        let entry = format::encode_entry(&Entry { log_id, payload: Payload::Membership(membership) });
-        append(engine.log_store(), group, log_id.index, entry).await?;
-        Ok(TakeOver::Done)
-    }
-
-    /// Appends a command directly after the entry of `take_over`, unless the log has one there already.
-    pub async fn append_after_takeover(
-        engine: &StorageEngine,
-        group: GroupId,
-        takeover: LogPosition,
-        command: Bytes,
-    ) -> Result<()> {
-        if end_of_log(engine.log_store(), group).await? != Some(log_id(takeover)) {
-            return Ok(());
+        let mut entries = vec![Entry { log_id, payload: Payload::Membership(membership) }];
+        if let Some(command) = first_command {
+            entries.push(Entry { log_id: following(log_id), payload: Payload::Normal(EncodedCommand(command)) });
         }
-        let log_id = following(log_id(takeover));
-        let entry = format::encode_entry(&Entry { log_id, payload: Payload::Normal(EncodedCommand(command)) });
-        append(engine.log_store(), group, log_id.index, entry).await
+        append(engine.log_store(), group, &entries).await?;
+        Ok(TakeOver::Done)
     }
 }
 
@@ -244,13 +234,14 @@ async fn visit_log(log: &LogStore, group: GroupId, mut visit: impl FnMut(Payload
     Ok(())
 }
 
-async fn append(log: &LogStore, group: GroupId, index: u64, entry: Bytes) -> Result<()> {
+async fn append(log: &LogStore, group: GroupId, entries: &[Entry]) -> Result<()> {
     let (sender, synced) = oneshot::channel();
     let done = move |result| {
         // Fails only if the caller has gone away.
         let _ = sender.send(result);
     };
-    log.append(group.0, vec![(index, entry)], done).await;
+    let encoded = entries.iter().map(|entry| (entry.log_id.index, format::encode_entry(entry))).collect();
+    log.append(group.0, encoded, done).await;
     let synced = synced.await;
     Ok(synced.map_err(|dropped| Error::caused_by(ErrorKind::Internal, "the log writer has stopped", dropped))??)
 }

@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
-use onggi_types::format::Record;
+use onggi_storage_engine::StorageEngine;
+use onggi_types::format::{Level, Record};
 use openraft::raft::VoteRequest;
 
 use super::floor::first_position;
 use super::message::{AppendRequest, SnapshotBegin, VoteMessage, encode_append};
 use super::options::{LeaderId, LogId, Membership, StoredMembership, Vote};
-use super::stored_replica::{StoredReplica, TakeOver};
-use super::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user, create_users_somewhere};
+use super::stored_replica::{LogPosition, StoredReplica, TakeOver};
+use super::test_nodes::{ALL, ANNA, BERTA, CLARA, Disk, Nodes, create_user, create_users_somewhere};
 use crate::error::{ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::key::GroupSpace;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::peer::{Caller, Fence, FenceState, Handlers, HostFence, LogEnd, Method, Payload};
+use crate::recovery::{self, Plan, Takeover};
 use crate::testing::simulate;
 
 async fn replica(nodes: &Nodes, node: NodeId) -> StoredReplica {
@@ -174,6 +176,54 @@ fn a_takeover_is_refused_if_the_log_has_advanced() {
     });
 }
 
+/// Stores a group as a split does, and returns its position.
+async fn store_unopened_group(engine: &StorageEngine, group: GroupId) -> LogPosition {
+    let voters = Membership::new_with_defaults(vec![BTreeSet::from([ANNA.0, BERTA.0])], []);
+    let first = first_position(&StoredMembership::new(None, voters));
+    let mut batch = engine.metadata_store().batch();
+    batch.put(&GroupSpace(group).applied(), &first.to_bytes());
+    engine.metadata_store().apply(batch).expect("writes");
+    StoredReplica::read(engine, group).await.expect("reads").expect("is there").end
+}
+
+#[test]
+fn no_crash_leaves_a_takeover_without_the_record_of_its_loss() {
+    simulate(1, async || {
+        let disk = Disk::new();
+        let engine = disk.open().await;
+        let groups = [GroupId(7), GroupId(8)];
+        let mut takeovers = Vec::new();
+        for group in groups {
+            let end = store_unopened_group(&engine, group).await;
+            let (lost, others) = (BTreeSet::from([BERTA.0]), BTreeSet::new());
+            takeovers.push(Takeover { group: group.0, node: ANNA.0, end, term: 1, lost, others });
+        }
+        let takeover_index = takeovers[0].end.index + 1;
+        let plan = Plan {
+            cluster: String::new(),
+            takeovers,
+            without_replica: Vec::new(),
+            untouched: Vec::new(),
+            unreadable_volumes: Vec::new(),
+            level: Level::NEWEST.0,
+        };
+        let images = disk.kill_at_every_step();
+        recovery::apply_with_loss(&plan, ANNA, &engine).await.expect("applies");
+        engine.close().await.expect("closes");
+
+        let mut seen = BTreeSet::new();
+        let images = std::mem::take(&mut *images.lock());
+        for image in images {
+            let engine = image.open().await;
+            let last = |group: GroupId| engine.log_store().state(group.0).expect("has a state").last;
+            seen.insert(groups.map(last));
+            engine.close().await.expect("closes");
+        }
+        let recorded = Some(takeover_index + 1);
+        assert_eq!(seen, BTreeSet::from([[None, None], [recorded, None], [recorded, recorded]]));
+    });
+}
+
 #[test]
 fn a_group_that_was_split_off_but_never_opened_gets_a_log_without_a_gap() {
     simulate(1, async || {
@@ -181,13 +231,7 @@ fn a_group_that_was_split_off_but_never_opened_gets_a_log_without_a_gap() {
         nodes.kill(ANNA).await;
         let engine = nodes.stores_of_stopped(ANNA).await;
         let group = GroupId(7);
-        let voters = Membership::new_with_defaults(vec![BTreeSet::from([ANNA.0, BERTA.0])], []);
-        let first = first_position(&StoredMembership::new(None, voters));
-        let mut batch = engine.metadata_store().batch();
-        batch.put(&GroupSpace(group).applied(), &first.to_bytes());
-        engine.metadata_store().apply(batch).expect("writes");
-
-        let end = StoredReplica::read(&engine, group).await.expect("reads").expect("is there").end;
+        let end = store_unopened_group(&engine, group).await;
         StoredReplica::take_over(&engine, group, ANNA, end, 1).await.expect("takes over");
         let log = engine.log_store().state(group.0).expect("has a log");
         assert_eq!((log.purged.is_some(), log.first), (true, Some(end.index + 1)));

@@ -11,6 +11,7 @@ use onggi_storage_engine::env::simulated_disk::{Crash, Fuse, SimulatedDisk};
 use onggi_storage_engine::env::{Environment, SystemClock};
 use onggi_storage_engine::rocks::MemoryDatabase;
 use onggi_storage_engine::{EngineOptions, StorageEngine};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::group::Group;
@@ -53,19 +54,20 @@ struct Node {
 }
 
 /// The storage that outlives a process.
-struct Disk {
+#[derive(Clone)]
+pub struct Disk {
     fs: SimulatedDisk,
     database: MemoryDatabase,
 }
 
 impl Disk {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let database = MemoryDatabase::default();
         database.set_sync_time(SYNC_TIME);
         Self { fs: SimulatedDisk::new(1 << 40, Fuse::never()), database }
     }
 
-    async fn open(&self) -> StorageEngine {
+    pub async fn open(&self) -> StorageEngine {
         let environment = Environment { fs: Arc::new(self.fs.clone()), ..Environment::real() };
         let options = EngineOptions::new(PathBuf::from("/drive"));
         StorageEngine::open_simulated(options, environment, self.database.clone()).await.expect("the engine opens")
@@ -74,6 +76,14 @@ impl Disk {
     fn killed(&self) -> Self {
         let fs = self.fs.after_crash(Crash::Kill, &mut rand::random, Fuse::never());
         Self { fs, database: self.database.after_crash(Crash::Kill, &mut rand::random) }
+    }
+
+    /// Collects what a kill would leave before each further step of the database.
+    pub fn kill_at_every_step(&self) -> Arc<Mutex<Vec<Self>>> {
+        let images = Arc::<Mutex<Vec<Self>>>::default();
+        let (disk, collected) = (self.clone(), images.clone());
+        self.database.listener.set_callback(move |_| collected.lock().push(disk.killed()));
+        images
     }
 }
 

@@ -143,7 +143,7 @@ impl Survival {
         for takeover in &self.plan.takeovers {
             if takeover.node == node.0 {
                 let group = GroupId(takeover.group);
-                StoredReplica::take_over_with(engine, group, node, takeover.end, takeover.term, &takeover.others)
+                StoredReplica::take_over_with(engine, group, node, takeover.end, takeover.term, &takeover.others, None)
                     .await?;
             }
         }
