@@ -29,7 +29,7 @@ use onggi_metadata::replication::{PutReplica, Replica, ReplicaContent, SetReplic
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::upload::{self, NewPart, UploadRecord};
 use onggi_metadata::view::MetadataView;
-use onggi_types::format::Record;
+use onggi_types::format::{Level, Record};
 
 use crate::comparison::{NamedVersion, destination_versions};
 use crate::drive::{DriveReceiver, NameRules};
@@ -84,6 +84,7 @@ struct ReplicaTargetBucket {
     key: Option<KeyChoice>,
     owner: OwnerKey,
     bucket: BucketId,
+    home: BucketId,
     is_divided: bool,
     quota_bytes: Option<u64>,
 }
@@ -222,6 +223,7 @@ impl VersionReceiver {
             key,
             owner,
             bucket: bucket.id,
+            home: bucket.home_id(),
             is_divided: is_divided(&bucket),
             quota_bytes: user.quota_bytes,
         })
@@ -346,10 +348,22 @@ impl VersionReceiver {
         }
     }
 
-    /// Returns the pieces of a version that have arrived. They are parts of an upload with the version's ID.
+    /// Returns the id of the upload for a version that is sent in pieces. It differs between buckets, because all buckets of
+    /// an owner key count the references to a manifest under that id. Releases below format level 4 use the version's id.
+    fn upload_id(&self, target_bucket: &ReplicaTargetBucket, version: VersionId) -> UploadId {
+        let mut id = version.0;
+        if self.metadata.level() >= Level(4) {
+            let digest = Md5::new().chain_update(id).chain_update(target_bucket.home.0.to_be_bytes()).finalize();
+            // The first half is the version's clock, by which uploads are listed.
+            id[8..].copy_from_slice(&digest[8..]);
+        }
+        UploadId(id)
+    }
+
+    /// Returns the pieces of a version that have arrived. They are the parts of its upload.
     async fn pieces(&self, target_bucket: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
         let bucket = target_bucket.bucket;
-        let upload = upload_id_for(replica.version);
+        let upload = self.upload_id(target_bucket, replica.version);
         let key = replica.key;
         let headers = ObjectHeaders::default();
         let tags = UploadRecord::arrival_tags();
@@ -380,7 +394,7 @@ impl VersionReceiver {
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
         let target_bucket = &self.range_of(&self.resolve_target(&put.target).await?, &put.key).await?;
-        let upload = upload_id_for(put.version);
+        let upload = self.upload_id(target_bucket, put.version);
         let sealed_key = self.sealed_key_of(target_bucket, put.key.clone(), upload).await?;
         let key = match &sealed_key {
             Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
@@ -422,7 +436,7 @@ impl VersionReceiver {
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
         let target_bucket = &self.range_of(&self.resolve_target(&finish.target).await?, &finish.replica.key).await?;
-        let upload = upload_id_for(finish.replica.version);
+        let upload = self.upload_id(target_bucket, finish.replica.version);
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
         let sealed_key = self.sealed_key_of(target_bucket, finish.replica.key.clone(), upload).await?;
         let commit = Box::pin(self.commit(target_bucket, finish.replica, content));
@@ -459,11 +473,6 @@ impl VersionReceiver {
 fn exists(view: &dyn MetadataView, space: BucketSpace, (key, version): &NamedVersion, tags_clock: u64) -> Result<bool> {
     let found = object::query::version(view, space.owner, space.bucket, key, VersionSelector::Id(*version))?;
     Ok(found.is_some_and(|(version, _)| version.replication.tags_clock >= tags_clock))
-}
-
-/// Returns the ID of the upload for a version that is sent in pieces. It is the same as the version's.
-fn upload_id_for(version: VersionId) -> UploadId {
-    UploadId(version.0)
 }
 
 fn refused(refusal: &Refusal) -> Error {

@@ -458,6 +458,34 @@ async fn a_copy_within_the_cluster_references_the_same_bytes() {
     region.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_version_in_two_buckets_of_one_user_is_freed_with_each_of_them() {
+    let here = Region::new().await;
+    let there = Region::new().await;
+    here.replicate(remote_destination(), Wire::to(&there, false)).await;
+    let second = Destination { bucket: "c".to_owned(), ..remote_destination() };
+    let second = ReplicationRule { id: "second".to_owned(), priority: 2, ..rule_for_all(second) };
+    let rules = vec![rule_for_all(remote_destination()), second];
+    here.change(OwnerChange::SetReplication(SetReplication { bucket: BUCKET, role: String::new(), rules })).await;
+    here.put("large", 2 << 20).await;
+    here.wait_until_sent().await;
+    for bucket in [BUCKET, BucketId(2)] {
+        assert_eq!(there.contents(bucket).await, here.contents(BUCKET).await);
+        let record = there.versions(bucket).await.remove(0).record;
+        let VersionKind::Object(object) = record.kind else { panic!("{record:?}") };
+        let Content::Parts { upload, .. } = object.content else { panic!("{object:?}") };
+        let version = VersionSelector::Id(record.version);
+        let deletes =
+            vec![DeleteObject { key: "large".to_owned(), version, condition: WriteCondition::None, random: 7 }];
+        there.change(OwnerChange::DeleteObjects { bucket, deletes, bypass_governance: false }).await;
+        let read = move |view: &dyn MetadataView| upload::query::parts(view, owner(), bucket, upload, 0, 10_000);
+        let left = there.cluster.metadata().read(Route::Owner(owner()), read).await.expect("reads");
+        assert!(left.is_empty(), "{bucket:?} has kept {left:?}");
+    }
+    here.stop().await;
+    there.stop().await;
+}
+
 /// The outbox rows are kept, the status shows the reason, and replication continues once the problem is fixed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_destination_that_refuses_versions_gives_the_reason() {

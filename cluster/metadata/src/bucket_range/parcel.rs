@@ -300,7 +300,7 @@ fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]
             return put_version(bucket, &key, row, plans);
         }
         Key::Bucket(_, BucketKey::Version { key, .. }) => return put_version(bucket, &key, row, plans),
-        // The upload of a replica has the id of its version. A slow sender may have begun it again after it had become
+        // The id of a replica's upload follows from its version. A slow sender may have begun it again after it had become
         // that version here, and its parts would replace those of the version.
         Key::Bucket(_, BucketKey::Upload { upload, .. }) if bucket.draft.exists(&space.manifest(upload))? => {
             return cargo::discard(bucket.draft, space, row.cargo);

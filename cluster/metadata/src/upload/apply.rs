@@ -57,7 +57,7 @@ pub(crate) fn create_upload(
 
 /// Creates the record of an upload unless it exists. Returns whether the upload is new.
 pub(crate) fn begin(bucket: &mut BucketDraft<'_, '_>, new: &NewUpload<'_>) -> Decision<bool> {
-    // The upload of a replica has the id of its version, so two senders may begin the same one. If the slower one comes
+    // The id of a replica's upload follows from its version, so two senders may begin the same one. If the slower one comes
     // after the upload became the version, a new upload would take over the version's parts.
     if bucket.draft.exists(&bucket.space.manifest(new.upload))? {
         return Err(Refusal::NoSuchUpload.into());
