@@ -106,7 +106,9 @@ test-beside:
 test-others:
 	@$(MAKE) -j1 --keep-going test-rust test-key-ranges test-outside SKIPPED="$(COMPUTING)" IS_BUILT=yes
 
-# Neither keeps two cores busy: the browser runs one suite at a time, and clients wait for the server's timers.
+# Two cores can run three tests at a time, because these wait for the server's timers. While the web page is tested, the third
+# process of the clients waits for this lock.
+test-outside: export ONGGI_BROWSER_LOCK := $(abspath $(CARGO_TARGET_DIR))/browser.lock
 test-outside:
 	@.ci/setup test
 	@$(MAKE) -j2 --keep-going --output-sync=target test-clients test-console
@@ -145,9 +147,9 @@ soak: simulate
 # The web page is committed as it was built: is it what its sources make? And then in a browser.
 test-console:
 	@.ci/setup test
-	node tests/console/check.mjs
 	$(if $(IS_BUILT),,.ci/cargo build --workspace --tests --locked)
-	ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi node tests/console/browser.mjs
+	ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi $(if $(ONGGI_BROWSER_LOCK),flock --close $(ONGGI_BROWSER_LOCK)) \
+		sh -c 'node tests/console/check.mjs && node tests/console/browser.mjs'
 
 lint:
 	@.ci/setup test

@@ -1,5 +1,6 @@
 """Fixtures of all suites: an endpoint over plain HTTP and one over TLS, a bucket for each test, client processes."""
 
+import fcntl
 import functools
 import itertools
 import os
@@ -28,8 +29,7 @@ bucket_numbers = itertools.count(1)
 # A running server to test instead of one that is started here; see run.py --endpoint.
 GIVEN_ENDPOINT = os.environ.get("ONGGI_CLIENTS_ENDPOINT")
 
-# Files that take minutes. They start first, because two processes share the files, and neither should have a long one
-# left at the end.
+# Files that take minutes. The processes share the files and begin with these, so that none has a long one left at the end.
 LONG = ("test_load_balancer.py", "test_key_ranges.py", "test_drive_maestral.py", "test_remote_tiers.py")
 
 
@@ -52,6 +52,16 @@ ssl.SSLContext.set_alpn_protocols = set_alpn_protocols_once
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items):
     items.sort(key=lambda item: item.path.name not in LONG)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop():
+    """Under `make test`, the third process takes the browser's place when the tests of the web page release their lock."""
+    lock = os.environ.get("ONGGI_BROWSER_LOCK")
+    if lock and os.environ.get("PYTEST_XDIST_WORKER") == "gw2":
+        with open(lock, "a") as held:
+            fcntl.flock(held, fcntl.LOCK_SH)
+    return (yield)
 
 
 def server_fixture(name, tls):

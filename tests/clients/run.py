@@ -3,7 +3,7 @@
 
     ONGGI_BIN=target/debug/onggi tests/clients/run.py            everything
     ONGGI_BIN=target/debug/onggi tests/clients/run.py -k restic  the tests that pytest's -k selects
-    ONGGI_BIN=target/debug/onggi tests/clients/run.py -n 0       in one process instead of two, for pytest's --pdb
+    ONGGI_BIN=target/debug/onggi tests/clients/run.py -n 0       in one process instead of three, for pytest's --pdb
     tests/clients/run.py --endpoint URL [--ca FILE]              a running server
     ONGGI_BIN=target/debug/onggi tests/clients/run.py --key-ranges  the suites of S3, on buckets that are divided into key ranges
 

@@ -25,10 +25,10 @@ START_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 120
 # Buckets are host names below this domain. It has two labels, because OpenSSL accepts no wildcard below a single one.
 VIRTUAL_HOST_DOMAIN = "onggi.localhost"
-# Test runs at the same time begin at different ports. The two workers of one run begin half of the range apart, so that
-# neither catches up with the other and takes the port of a server that is yet to start.
+# Test runs at the same time begin at different ports. The three workers of one run begin about a third of the range
+# apart, so that none catches up with another and takes the port of a server that is yet to start.
 WORKER = os.environ.get("PYTEST_XDIST_WORKER")
-PORT_OFFSET = os.getppid() * 211 + int(WORKER.removeprefix("gw")) * 10_211 if WORKER else os.getpid() * 211
+PORT_OFFSET = os.getppid() * 211 + int(WORKER.removeprefix("gw")) * 6_421 if WORKER else os.getpid() * 211
 NEXT_PORTS = (12_000 + (PORT_OFFSET + count) % 20_000 for count in itertools.count())
 
 
