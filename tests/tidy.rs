@@ -64,7 +64,8 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/raft/heartbeats.rs", 3),
     ("cluster/src/raft/peer_service.rs", 1),
     ("cluster/src/raft/slow_disk.rs", 1),
-    ("cluster/src/raft/snapshot_receive.rs", 1),
+    // Each belongs to one transfer. The timer that discards an idle one ends at most five minutes after its last block.
+    ("cluster/src/raft/snapshot_receive.rs", 3),
     ("src/foundation/admission/ticket.rs", 1),
     ("src/api/drive/compat/webdav/chunks.rs", 1),
     ("src/api/sftp/ssh.rs", 1),
