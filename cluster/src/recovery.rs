@@ -20,6 +20,7 @@ pub use survivor::{
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use onggi_storage_engine::StorageEngine;
 use onggi_types::format::{Level, Record};
 
@@ -37,29 +38,37 @@ pub use crate::raft::LogPosition;
 /// Carries out the plan's takeovers for `node` on this disk. Returns for each group whether it happened in this call,
 /// not earlier.
 pub async fn apply(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<Vec<(GroupId, bool)>> {
-    let mut done = Vec::new();
-    for takeover in plan.takeovers.iter().filter(|takeover| takeover.node == node.0) {
-        let group = GroupId(takeover.group);
-        let result = StoredReplica::take_over(engine, group, node, takeover.end, takeover.term).await?;
-        done.push((group, result == TakeOver::Done));
-    }
-    Ok(done)
+    take_over_groups(plan, node, engine, false).await
 }
 
 /// Like `apply`, for a plan that may discard committed entries. Each group records that in its next entry, so that the
 /// cluster reconciles its key ranges (docs/internals/key-ranges.md).
 pub async fn apply_with_loss(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<Vec<(GroupId, bool)>> {
+    take_over_groups(plan, node, engine, true).await
+}
+
+async fn take_over_groups(
+    plan: &Plan,
+    node: NodeId,
+    engine: &StorageEngine,
+    records_loss: bool,
+) -> Result<Vec<(GroupId, bool)>> {
     let mut done = Vec::new();
     for takeover in plan.takeovers.iter().filter(|takeover| takeover.node == node.0) {
         let group = GroupId(takeover.group);
-        // This disk may have been away since before the level was raised.
-        let level = stored_level(engine, group).await?.max(Level(plan.level));
-        let loss = (level >= OwnerChange::KEY_RANGES_LEVEL).then(|| loss_command(takeover).encode_at(level));
-        let (end, term) = (takeover.end, takeover.term);
-        let result = StoredReplica::take_over_with(engine, group, node, end, term, &BTreeSet::new(), loss).await?;
-        done.push((group, result == TakeOver::Done));
+        let loss = if records_loss { loss_entry(plan, takeover, engine).await? } else { None };
+        let others = BTreeSet::new();
+        let result = StoredReplica::take_over_with(engine, group, node, takeover.end, takeover.term, &others, loss);
+        done.push((group, result.await? == TakeOver::Done));
     }
     Ok(done)
+}
+
+/// Returns the encoded command that records the loss, or `None` at a format level without key ranges.
+async fn loss_entry(plan: &Plan, takeover: &Takeover, engine: &StorageEngine) -> Result<Option<Bytes>> {
+    // This disk may have been away since before the level was raised.
+    let level = stored_level(engine, GroupId(takeover.group)).await?.max(Level(plan.level));
+    Ok((level >= OwnerChange::KEY_RANGES_LEVEL).then(|| loss_command(takeover).encode_at(level)))
 }
 
 fn loss_command(takeover: &Takeover) -> Command {

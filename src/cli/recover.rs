@@ -112,6 +112,7 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
                 drives.extend(file.drives);
             }
             let plan = recovery::plan(&drives, &BTreeSet::from_iter(lost))?;
+            plan.check_level()?;
             eprint!("{}", description(&plan));
             output::print_json(&PlanFile { format: FORMAT, plan })
         }

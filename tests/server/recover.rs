@@ -112,6 +112,17 @@ fn a_plan_of_a_newer_format_level_is_refused_before_any_disk_is_opened() {
 }
 
 #[test]
+fn a_report_of_a_newer_format_level_gives_no_plan() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("report.json");
+    let level = Level::NEWEST.0 + 1;
+    let disk = json!({"cluster": "", "node": 1, "replicas": [], "placed": [], "level": level});
+    std::fs::write(&path, json!({"format": 1, "drives": [disk]}).to_string()).unwrap();
+    let refused = refusal(&["plan", "--lost", "2"], &[&path]);
+    assert!(refused.contains(&format!("at format level {level}")), "{refused}");
+}
+
+#[test]
 fn recovery_says_that_one_machine_of_three_has_too_few_shards() {
     let directory = TempDir::new().unwrap();
     let (places, nodes) = three_nodes(&directory);

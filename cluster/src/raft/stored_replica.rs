@@ -122,8 +122,8 @@ impl StoredReplica {
         Ok(level)
     }
 
-    /// Makes `node`, whose disk this is, the only voter, by appending an entry of `term` after `end`. The change is
-    /// durable on return, and can be repeated. Fails with `Conflict` if the log ends elsewhere.
+    /// Makes `node` the only voter.
+    #[cfg(test)]
     pub async fn take_over(
         engine: &StorageEngine,
         group: GroupId,
@@ -134,8 +134,10 @@ impl StoredReplica {
         Self::take_over_with(engine, group, node, end, term, &BTreeSet::new(), None).await
     }
 
-    /// Like `take_over`, but the disks in `others` stay voters. Their logs must not end after `end`. A `first_command`
-    /// follows in the same write, so that no crash leaves the takeover without it.
+    /// Makes `node`, whose disk this is, and the disks in `others` the only voters, by appending an entry of `term` after
+    /// `end`. The logs of the others must not end after `end`. A `first_command` follows in the same write, so that no
+    /// crash leaves the takeover without it. The change is durable on return, and can be repeated. Fails with `Conflict`
+    /// if the log ends elsewhere.
     pub async fn take_over_with(
         engine: &StorageEngine,
         group: GroupId,

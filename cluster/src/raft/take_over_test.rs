@@ -195,7 +195,8 @@ fn no_crash_leaves_a_takeover_without_the_record_of_its_loss() {
         let mut takeovers = Vec::new();
         for group in groups {
             let end = store_unopened_group(&engine, group).await;
-            let (lost, others) = (BTreeSet::from([BERTA.0]), BTreeSet::new());
+            let lost = BTreeSet::from([BERTA.0]);
+            let others = BTreeSet::new();
             takeovers.push(Takeover { group: group.0, node: ANNA.0, end, term: 1, lost, others });
         }
         let takeover_index = takeovers[0].end.index + 1;

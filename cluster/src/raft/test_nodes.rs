@@ -81,7 +81,8 @@ impl Disk {
     /// Collects what a kill would leave before each further step of the database.
     pub fn kill_at_every_step(&self) -> Arc<Mutex<Vec<Self>>> {
         let images = Arc::<Mutex<Vec<Self>>>::default();
-        let (disk, collected) = (self.clone(), images.clone());
+        let disk = self.clone();
+        let collected = images.clone();
         self.database.listener.set_callback(move |_| collected.lock().push(disk.killed()));
         images
     }

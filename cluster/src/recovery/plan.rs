@@ -71,8 +71,8 @@ pub enum PlanRefusal {
     )]
     Unheard { node: u64, group: u32 },
     #[error(
-        "the plan is for a cluster at format level {level}, but this release of onggi supports only levels up to \
-         {newest}. Nothing was changed: apply the plan with the release that the cluster has last run"
+        "the cluster is at format level {level}, but this release of onggi supports only levels up to {newest}. \
+         Nothing was changed: repeat the command with the release that the cluster has last run"
     )]
     NewerLevel { level: u8, newest: u8 },
 }
