@@ -18,17 +18,17 @@ use tokio::sync::oneshot;
 
 use super::format::AppliedRecord;
 use super::group_keys::{GroupKeys, OwnersRange};
-use super::message::SnapshotBegin;
+use super::message::{SnapshotBegin, SnapshotBegun, SnapshotBlock, SnapshotEnd};
 use super::options::{LeaderId, RaftOptions, SnapshotMeta, Vote};
 use super::snapshot::{GroupState, SnapshotData};
-use super::snapshot_file::{SnapshotFile, SnapshotFiles};
+use super::snapshot_file::{SnapshotEncoder, SnapshotFile, SnapshotFiles};
 use super::snapshot_install;
 use super::stored_replica::StoredReplica;
-use super::test_nodes::{ANNA, BERTA, CLARA, Nodes, create_user};
+use super::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user};
 use crate::client::Route;
 use crate::cluster::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::error::ErrorKind;
-use crate::id::{GroupId, OwnerKey, UserId};
+use crate::id::{GroupId, NodeId, OwnerKey, UserId};
 use crate::metadata::bucket;
 use crate::metadata::key::{GroupSpace, OwnerSpace};
 use crate::metadata::membership::partition_map::PartitionMap;
@@ -295,5 +295,34 @@ fn a_staged_file_with_an_unreadable_sector_counts_as_damage() {
         let files = SnapshotFiles::from_engine(&engine);
         snapshot_install::resume(engine.metadata_store(), &Arc::new(keys), &files).await.expect_err("cannot read");
         assert!(engine.disk().poison().damage().is_some());
+    });
+}
+
+#[test]
+fn a_snapshot_that_the_replica_does_not_need_frees_its_space() {
+    simulate(1, async || {
+        let nodes = Nodes::start_as_voters().await;
+        let group = GroupId::SYSTEM;
+        let state = state_of(nodes.engine(ANNA), &GroupKeys::system());
+        let last = state.applied.last_applied.expect("has applied");
+        let has_entries = |node: &NodeId| nodes.system(*node).applied_index() >= Some(last.index);
+        nodes.until("all have the entries of the snapshot", |_| ALL.iter().all(has_entries)).await;
+        let mut encoder = SnapshotEncoder::new(Arc::new(state)).expect("reads");
+        let bytes: Vec<u8> = std::iter::from_fn(|| encoder.next_piece().expect("reads")).flatten().collect();
+        let file_bytes = bytes.len() as u64;
+        let peers = nodes.network.peers(ANNA);
+        let call = async |method, payload| {
+            peers.call(BERTA, method, payload, Duration::from_secs(10)).await.expect("is answered")
+        };
+        let files = SnapshotFiles::from_engine(nodes.engine(BERTA));
+
+        let begin = SnapshotBegin { group, vote: Vote { leader_id: last.leader_id, committed: true }, file_bytes };
+        let begun = call(Method::RAFT_SNAPSHOT_BEGIN, vec![begin.to_bytes()]).await;
+        let SnapshotBegun(transfer) = SnapshotBegun::from_bytes(&begun).expect("decodes");
+        let block = SnapshotBlock { group, transfer, offset: 0, bytes: bytes.into() };
+        call(Method::RAFT_SNAPSHOT_BLOCK, block.to_payload()).await;
+        assert_eq!(files.staged_bytes(group).expect("lists"), file_bytes);
+        call(Method::RAFT_SNAPSHOT_END, vec![SnapshotEnd { group, transfer }.to_bytes()]).await;
+        assert_eq!(files.staged_bytes(group).expect("lists"), 0);
     });
 }

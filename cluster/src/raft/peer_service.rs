@@ -248,13 +248,20 @@ impl Service {
 
 async fn install(group: Arc<Group>, received: Received, file: SnapshotFile) -> Result<Vote> {
     let applied = file.applied();
-    group.check_history(&received.vote, applied.last_applied.into_iter())?;
-    group.admit_snapshot(applied.last_applied.as_ref())?;
+    let admitted = group
+        .check_history(&received.vote, applied.last_applied.into_iter())
+        .and_then(|()| group.admit_snapshot(applied.last_applied.as_ref()));
+    if let Err(error) = admitted {
+        received.discard_unused().await;
+        return Err(error);
+    }
     let meta = SnapshotMeta { last_log_id: applied.last_applied, last_membership: applied.membership.clone() };
     let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(Arc::new(file)) };
     let installed = group.raft.install_full_snapshot(received.vote, snapshot).await;
+    // After an error, the files stay, because an install outlives a Raft core that stops.
     let vote = installed.map_err(|fatal| group.internal("install snapshot", fatal))?.vote;
-    drop(received);
+    // openraft ignores a snapshot of a former leader, and one whose entries it has got meanwhile.
+    received.discard_unused().await;
     Ok(vote)
 }
 

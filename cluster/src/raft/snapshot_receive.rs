@@ -20,6 +20,7 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, sleep_until};
 
 use super::snapshot_file::{SnapshotFile, SnapshotFiles};
+use super::snapshot_install;
 use super::snapshot_tables::TableStaging;
 use crate::blocking;
 use crate::data::RepairRate;
@@ -120,6 +121,23 @@ pub struct Received {
     receiver: Arc<SnapshotReceiver>,
     group: GroupId,
     pub vote: Vote,
+}
+
+impl Received {
+    /// Removes the files of the transfer, unless an install has begun to use them. None may be about to begin.
+    pub async fn discard_unused(self) {
+        let discard = move || {
+            // All of `self` moves into the work, which keeps the group reserved until it is done.
+            let received = self;
+            let files = &received.receiver.files;
+            if !snapshot_install::has_intent(files, received.group)? {
+                files.remove_all(received.group)?;
+            }
+            Ok(())
+        };
+        // After an error, the next transfer of the group or the next start removes the files.
+        let _ = blocking::run("discard snapshot", discard).await;
+    }
 }
 
 /// Reserves a group while its staging file is created. If the sender goes away in the meantime, dropping this frees the
