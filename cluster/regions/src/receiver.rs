@@ -365,6 +365,10 @@ impl VersionReceiver {
         let bucket = target_bucket.bucket;
         let upload = self.upload_id(target_bucket, replica.version);
         let key = replica.key;
+        let earlier_id = UploadId(replica.version.0);
+        if upload != earlier_id {
+            self.abort_arrival(target_bucket, &key, earlier_id).await?;
+        }
         let headers = ObjectHeaders::default();
         let tags = UploadRecord::arrival_tags();
         let lock = ObjectLock::NONE;
@@ -390,6 +394,18 @@ impl VersionReceiver {
         let parts = range.ok_or_else(deleted_bucket)?.found;
         let pieces = parts.iter().map(|part| (part.number, (part.bytes, part.md5))).collect();
         Ok(VersionOffered::Wanted { pieces })
+    }
+
+    /// Aborts the upload with which a version began to arrive before the format level rose. Its pieces would count
+    /// against the quota beside those of the new upload.
+    async fn abort_arrival(&self, target_bucket: &ReplicaTargetBucket, key: &str, upload: UploadId) -> Result<()> {
+        let record = self.find_upload(target_bucket, key.to_owned(), upload).await?;
+        if record.is_some_and(|record| record.is_arrival()) {
+            let change = OwnerChange::AbortUpload { bucket: target_bucket.bucket, key: key.to_owned(), upload };
+            // It is refused if the upload has just ended.
+            self.metadata.commit(Change::Owner { owner: target_bucket.owner, change }).await?;
+        }
+        Ok(())
     }
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
@@ -425,13 +441,21 @@ impl VersionReceiver {
         key: String,
         upload: UploadId,
     ) -> Result<Option<SealedKey>> {
+        Ok(self.find_upload(target_bucket, key, upload).await?.and_then(|record| record.options.sealed_key))
+    }
+
+    async fn find_upload(
+        &self,
+        target_bucket: &ReplicaTargetBucket,
+        key: String,
+        upload: UploadId,
+    ) -> Result<Option<UploadRecord>> {
         let name = key.clone();
         let read = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
             upload::query::upload(view, owner, range.id, &key, upload)
         };
         let range = self.metadata.read_name(target_bucket.space().into(), name, read).await?;
-        let record = range.ok_or_else(deleted_bucket)?.found;
-        Ok(record.and_then(|record| record.options.sealed_key))
+        Ok(range.ok_or_else(deleted_bucket)?.found)
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {

@@ -300,6 +300,37 @@ async fn a_piece_that_has_arrived_is_found_after_its_name_has_moved() {
     region.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_began_at_an_earlier_level_is_aborted_when_its_version_is_offered_again() {
+    let region = Region::new().await;
+    let replica = version(&region, Duration::ZERO, &[]);
+    let earlier_id = UploadId(replica.version.0);
+    let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
+        bucket: BUCKET,
+        upload: earlier_id,
+        key: replica.key.clone(),
+        headers: ObjectHeaders::default(),
+        tags: upload::UploadRecord::arrival_tags(),
+        checksum: None,
+        lock: ObjectLock::NONE,
+    };
+    region.change(create).await;
+    region.split(home(), "c").await;
+    let offer = OfferVersion { target: target("root"), replica: replica.clone() };
+    region.answer(RegionMethod::OfferVersion, offer.to_bytes(), b"").await;
+    let range = region.range_of(home(), &replica.key).await;
+    let read = move |view: &dyn MetadataView| {
+        let list = upload::query::ListUploads { limit: 10, ..Default::default() };
+        upload::query::list_uploads(view, range.owner, range.bucket, &list)
+    };
+    let uploads = region.cluster.metadata().read(Route::Owner(range.owner), read).await.expect("reads").uploads;
+    assert!(matches!(&uploads[..], [only] if only.upload != earlier_id), "{uploads:?}");
+    region.stop().await;
+}
+
 /// Answers the calls about settings in place of the region.
 struct SettingsGate {
     wire: Arc<Wire>,
