@@ -98,7 +98,8 @@ impl History {
 /// Adds the history of a key that has lost its bucket to the `DeletedUsageRecord` under `to`, which may be the same key.
 /// The history of a key range still counts for its bucket.
 pub(crate) fn merge_into_deleted_usage(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey) -> Result<()> {
-    let KeyHistory { first_day, bytes, mut ended_ranges, .. } = history(draft.view(), from, draft.time_ms, DAYS)?;
+    let today = latest_day(draft, from)?;
+    let KeyHistory { first_day, bytes, mut ended_ranges, .. } = history(draft.view(), from, today * DAY_MS, DAYS)?;
     if let Some(home) = home_of(draft.view(), from)? {
         // The key's history includes what others have left under it.
         let of_others = deleted_usage(draft.view(), from)?.days;
@@ -109,7 +110,6 @@ pub(crate) fn merge_into_deleted_usage(draft: &mut Draft<'_>, from: OwnerKey, to
     if bytes.iter().all(|bytes| *bytes == 0) {
         return Ok(());
     }
-    let today = draft.time_ms / DAY_MS;
     let deleted = deleted_usage(draft.view(), to)?;
     let mut days = deleted.days;
     add_days(&mut days, first_day, &bytes);
@@ -125,6 +125,16 @@ pub(crate) fn merge_into_deleted_usage(draft: &mut Draft<'_>, from: OwnerKey, to
     ranges.truncate(HOMES_MAX);
     draft.put(OwnerSpace(to).deleted_usage(), &DeletedUsageRecord { days, ranges });
     Ok(())
+}
+
+/// Returns the day of the command, or the next one if a proposer whose clock is ahead has already begun that for the key.
+fn latest_day(draft: &Draft<'_>, owner: OwnerKey) -> Result<u64> {
+    let today = draft.time_ms / DAY_MS;
+    if draft.level < Level(4) {
+        return Ok(today);
+    }
+    let past: Vec<UsageRecord> = membership::query::records(draft.view(), &OwnerSpace(owner).usages())?;
+    Ok(if past.iter().any(|usage| usage.last_day == today) { today + 1 } else { today })
 }
 
 /// Adds the bytes of consecutive days to ordered pairs of a day and its bytes.

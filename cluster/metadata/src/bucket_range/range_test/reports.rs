@@ -46,6 +46,25 @@ fn a_merge_keeps_the_usage_history_of_its_bucket() {
 }
 
 #[test]
+fn a_merge_keeps_the_usage_history_if_a_clock_that_is_still_in_yesterday_ends_it() {
+    let mut groups = Groups::new(false);
+    let upper = groups.split(Edge::Upper, at("m"));
+    groups.put_inline("x", 10);
+    groups.now_ms += 3 * DAY_MS;
+    let before = usage_history(&groups);
+    let merge = groups.begin_move(upper.bucket, Edge::Lower, Goal::All).unwrap();
+    while groups.step(&merge) == (Outcome::MoveStepped { more: true }) {
+        groups.deliver_all();
+    }
+    groups.deliver_all();
+    groups.now_ms -= DAY_MS;
+    groups.finish_move(&merge);
+    groups.now_ms += DAY_MS;
+    assert!(groups.bucket(upper).is_none());
+    assert_eq!(usage_history(&groups), before);
+}
+
+#[test]
 fn a_new_bucket_of_the_same_name_does_not_inherit_the_usage_of_merged_ranges() {
     let mut groups = Groups::new(false);
     let home = groups.home;
