@@ -1,6 +1,7 @@
 //! The records and commands of a bucket that is divided into key ranges (docs/internals/key-ranges.md). Each range is
 //! stored like a bucket, under an owner key of its own. Ranges affect each other only through messages.
-//! Invariant: a range has rows only for the names that it holds, and for its partial name.
+//! Invariant: a range has rows only for the names that it holds, and for its partial name. The exceptions are rows
+//! without a name, and the events of reads.
 
 pub(crate) mod apply;
 pub(crate) mod cargo;
@@ -16,6 +17,7 @@ mod partial;
 pub mod query;
 #[cfg(test)]
 mod range_test;
+mod range_view;
 pub mod recovery;
 pub mod scope;
 pub(crate) mod settings;
@@ -28,6 +30,7 @@ use crate::replication::DestinationId;
 use crate::replication::marks::ClockRange;
 
 pub use forward::{AnswerRecord, Forward};
+pub use range_view::RangeView;
 pub use settings::SettingsCopy;
 
 /// The object names `from ≤ name < to`, in the order of their bytes. It is never empty.

@@ -30,6 +30,7 @@ mod objects;
 mod queries;
 mod ranges;
 mod system;
+mod tombstones;
 mod transfers;
 mod trees;
 

@@ -31,6 +31,12 @@ pub trait MetadataView {
 
     /// Visits the keys of `range` in descending order until the visitor breaks.
     fn scan_reverse(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()>;
+
+    /// Like `scan`, for a visitor that is expected to break at its row number `rows`. A view on another machine then
+    /// fetches these rows in one call, and no others.
+    fn scan_expecting(&self, range: Range<&[u8]>, _rows: usize, visit: Visit<'_>) -> Result<()> {
+        self.scan(range, visit)
+    }
 }
 
 /// Returns the record under `key`.
@@ -44,7 +50,7 @@ pub fn record<R: Record>(view: &dyn MetadataView, key: &[u8]) -> Result<Option<R
 /// Returns the first `limit` keys of `range`; at least one, if there is any.
 pub(crate) fn first_keys(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<Vec<u8>>> {
     let mut keys = Vec::new();
-    view.scan(range.bounds(), &mut |key, _| {
+    view.scan_expecting(range.bounds(), limit, &mut |key, _| {
         keys.push(key.to_vec());
         if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
@@ -109,12 +115,37 @@ pub(crate) struct Cursor<'a> {
     /// The range that is not read yet.
     rest: KeyRange,
     buffered: VecDeque<(Vec<u8>, Bytes)>,
+    first_batch_size: usize,
     next_batch_size: usize,
 }
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(view: &'a dyn MetadataView, range: KeyRange) -> Self {
-        Self { view, rest: range, buffered: VecDeque::new(), next_batch_size: RECORDS_FIRST }
+        Self::with_first_batch(view, range, RECORDS_FIRST)
+    }
+
+    /// Returns a cursor for a page of `limit` items. Without common prefixes to skip, it reads the page in one batch,
+    /// together with the record that shows whether another page follows.
+    pub(crate) fn for_page(view: &'a dyn MetadataView, range: KeyRange, limit: usize, has_delimiter: bool) -> Self {
+        let records = if has_delimiter { RECORDS_FIRST } else { limit.saturating_add(1).min(RECORDS_MAX) };
+        Self::with_first_batch(view, range, records)
+    }
+
+    fn with_first_batch(view: &'a dyn MetadataView, range: KeyRange, records: usize) -> Self {
+        Self { view, rest: range, buffered: VecDeque::new(), first_batch_size: records, next_batch_size: records }
+    }
+
+    /// Returns the key that lies `records` after the next one, if it is in the same batch.
+    pub(crate) fn key_ahead(&mut self, records: usize) -> Result<Option<&[u8]>> {
+        self.peek()?;
+        Ok(self.buffered.get(records).map(|(key, _)| key.as_slice()))
+    }
+
+    /// Lets the cursor read only records before `to` from now on.
+    pub(crate) fn end_at(&mut self, to: Vec<u8>) {
+        if to < self.rest.to {
+            self.rest.to = to;
+        }
     }
 
     pub(crate) fn peek(&mut self) -> Result<Option<(&[u8], &Bytes)>> {
@@ -135,7 +166,7 @@ impl<'a> Cursor<'a> {
         }
         if self.buffered.is_empty() {
             self.rest = KeyRange { from: target.max(std::mem::take(&mut self.rest.from)), to: self.rest.to.clone() };
-            self.next_batch_size = RECORDS_FIRST;
+            self.next_batch_size = self.first_batch_size;
         }
     }
 
@@ -156,7 +187,7 @@ impl<'a> Cursor<'a> {
         }
         let buffered = &mut self.buffered;
         let wanted = self.next_batch_size;
-        self.view.scan(self.rest.bounds(), &mut |key, value| {
+        self.view.scan_expecting(self.rest.bounds(), wanted, &mut |key, value| {
             buffered.push_back((key.to_vec(), Bytes::copy_from_slice(value)));
             if buffered.len() == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;

@@ -20,7 +20,7 @@ use crate::peer::{Method, Peers};
 
 const CALL_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The size of a scan's first page. Most scans read only one record; listings read further, so later pages grow.
+/// The size of a scan's first page, unless its caller knows how many records it needs. Later pages grow.
 const PAGE_PAIRS_MIN: u64 = 16;
 
 const PAGE_PAIRS_MAX: u64 = 1024;
@@ -61,10 +61,9 @@ impl RemoteView {
         Ok(A::from_bytes(&answer)?)
     }
 
-    fn walk(&self, range: Range<&[u8]>, reverse: bool, visit: Visit<'_>) -> Result<()> {
+    fn walk(&self, range: Range<&[u8]>, reverse: bool, mut pairs_max: u64, visit: Visit<'_>) -> Result<()> {
         let mut from = range.start.to_vec();
         let mut to = range.end.to_vec();
-        let mut pairs_max = PAGE_PAIRS_MIN;
         while from < to {
             let request = ScanRequest { view: self.view, from: from.clone(), to: to.clone(), reverse, pairs_max };
             let page: ScanAnswer = self.call(Method::VIEW_SCAN, &request)?;
@@ -96,11 +95,15 @@ impl MetadataView for RemoteView {
     }
 
     fn scan(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
-        self.walk(range, false, visit)
+        self.walk(range, false, PAGE_PAIRS_MIN, visit)
     }
 
     fn scan_reverse(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
-        self.walk(range, true, visit)
+        self.walk(range, true, PAGE_PAIRS_MIN, visit)
+    }
+
+    fn scan_expecting(&self, range: Range<&[u8]>, rows: usize, visit: Visit<'_>) -> Result<()> {
+        self.walk(range, false, (rows as u64).clamp(1, PAGE_PAIRS_MAX), visit)
     }
 }
 
@@ -113,19 +116,17 @@ impl Drop for RemoteView {
     }
 }
 
-/// Answers `VIEW_SCAN` on the node that holds the view.
+/// Answers `VIEW_SCAN` on the node that holds the view. A full page says that more may follow, because the search for
+/// another record could pass any number of tombstones.
 pub(crate) fn page(view: &dyn MetadataView, request: &ScanRequest, bytes_max: usize) -> Result<ScanAnswer> {
     let mut answer = ScanAnswer { pairs: Vec::new(), more: false };
     let mut bytes = 0;
     let pairs_max = request.pairs_max.min(PAGE_PAIRS_MAX) as usize;
     let mut take = |key: &[u8], value: &[u8]| {
-        if answer.pairs.len() >= pairs_max || bytes >= bytes_max {
-            answer.more = true;
-            return ControlFlow::Break(());
-        }
         bytes += key.len() + value.len();
         answer.pairs.push(crate::client::wire::Pair { key: key.to_vec(), value: value.to_vec() });
-        ControlFlow::Continue(())
+        answer.more = answer.pairs.len() >= pairs_max || bytes >= bytes_max;
+        if answer.more { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
     let range = &request.from[..]..&request.to[..];
     if request.reverse {
@@ -134,4 +135,36 @@ pub(crate) fn page(view: &dyn MetadataView, request: &ScanRequest, bytes_max: us
         view.scan(range, &mut take)?
     }
     Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has the key `a`, and fails a scan that goes on after it.
+    struct OneRecord;
+
+    impl MetadataView for OneRecord {
+        fn get(&self, _: &[u8]) -> Result<Option<Bytes>> {
+            Ok(None)
+        }
+
+        fn scan(&self, _: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
+            if visit(b"a", b"").is_break() { Ok(()) } else { Err(Error::new(ErrorKind::Internal, "the scan went on")) }
+        }
+
+        fn scan_reverse(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
+            self.scan(range, visit)
+        }
+    }
+
+    #[test]
+    fn a_full_page_does_not_search_for_another_record() {
+        for (pairs_max, bytes_max) in [(1, usize::MAX), (PAGE_PAIRS_MAX, 1)] {
+            let request = ScanRequest { view: 1, from: b"a".to_vec(), to: b"z".to_vec(), reverse: false, pairs_max };
+            let answer = page(&OneRecord, &request, bytes_max).unwrap();
+            assert_eq!(answer.pairs.len(), 1);
+            assert!(answer.more);
+        }
+    }
 }

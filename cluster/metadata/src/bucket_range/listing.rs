@@ -9,6 +9,9 @@ use crate::upload::query::{ListUploads, UploadPage, UploadsAfter};
 pub trait Listing: Clone + Send + Sync + 'static {
     type Page: Default + Send + 'static;
 
+    /// Whether a rename changes the items, so that a page could show half of it.
+    const SHOWS_RENAMES: bool;
+
     fn prefix(&self) -> &str;
     fn limit(&self) -> usize;
     fn set_limit(&mut self, limit: usize);
@@ -126,6 +129,8 @@ macro_rules! prefix_and_limit {
 impl Listing for ListObjects {
     type Page = ObjectPage;
 
+    const SHOWS_RENAMES: bool = true;
+
     prefix_and_limit!();
 
     fn first_name(&self) -> Option<String> {
@@ -164,6 +169,8 @@ impl Listing for ListObjects {
 impl Listing for ListVersions {
     type Page = VersionPage;
 
+    const SHOWS_RENAMES: bool = true;
+
     prefix_and_limit!();
 
     fn first_name(&self) -> Option<String> {
@@ -198,6 +205,8 @@ impl Listing for ListVersions {
 
 impl Listing for ListUploads {
     type Page = UploadPage;
+
+    const SHOWS_RENAMES: bool = false;
 
     prefix_and_limit!();
 

@@ -75,7 +75,9 @@ pub fn names_at_edge(
 ) -> Result<(Vec<String>, bool)> {
     let mut names = BTreeSet::new();
     let mut are_all = true;
-    for table in space.named_rows(window) {
+    let mut tables = space.named_rows(window);
+    for index in 0..tables.len() {
+        let table = &tables[index];
         let mut keys = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
             keys.push(key::parse(key));
@@ -89,6 +91,10 @@ pub fn names_at_edge(
         for key in keys {
             names.insert(name_in(key?)?);
         }
+        // A table with few rows would otherwise be scanned through the whole window for each parcel, with all its tombstones.
+        if let Some(narrowed) = through_name_number(&names, count, window, edge) {
+            tables = space.named_rows(&narrowed);
+        }
     }
     are_all &= names.len() <= count;
     let names = match edge {
@@ -96,6 +102,14 @@ pub fn names_at_edge(
         Edge::Upper => names.into_iter().rev().take(count).collect(),
     };
     Ok((names, are_all))
+}
+
+/// Returns the part of the window from its edge through the name that has `count` others before it, if there is one.
+fn through_name_number(names: &BTreeSet<String>, count: usize, window: &NameRange, edge: Edge) -> Option<NameRange> {
+    match edge {
+        Edge::Lower => window.split_at(&format!("{}\0", names.iter().nth(count)?)).0,
+        Edge::Upper => window.split_at(names.iter().nth_back(count)?).1,
+    }
 }
 
 fn name_in(key: Key) -> Result<String> {

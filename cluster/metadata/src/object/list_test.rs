@@ -130,10 +130,10 @@ fn common_prefixes_of_uploads_are_skipped_by_a_seek_each() {
 }
 
 #[test]
-fn a_page_reads_little_more_than_it_returns() {
+fn a_page_reads_one_record_more_than_it_returns() {
     let view = with_objects();
     let list = ListObjects { limit: 1_000, ..ListObjects::default() };
     let page = list_objects(&view, space().owner, space().bucket, &list).unwrap();
     assert_eq!(page.objects.len(), 1_000);
-    assert_cost(&view, 6, 1_400);
+    assert_cost(&view, 1, 1_001);
 }

@@ -1,5 +1,6 @@
 //! Queries of objects: one version of a key, and the pages of listings.
-//! Cost: a page reads ahead up to four times its length, and seeks once for each common prefix.
+//! Cost: a page without a delimiter scans each table once, for its own length. With a delimiter, it reads ahead up to
+//! four times its length, and seeks once for each common prefix.
 
 use std::ops::ControlFlow;
 
@@ -66,7 +67,7 @@ pub(crate) fn other_versions(view: &dyn MetadataView, space: BucketSpace, key: &
 
 pub(crate) fn first_version(view: &dyn MetadataView, range: &KeyRange) -> Result<Option<VersionRecord>> {
     let mut newest = None;
-    view.scan(range.bounds(), &mut |_, value| {
+    view.scan_expecting(range.bounds(), 1, &mut |_, value| {
         newest = Some(VersionRecord::from_bytes(value));
         ControlFlow::Break(())
     })?;
@@ -107,8 +108,9 @@ pub fn list_objects(
     list: &ListObjects,
 ) -> Result<ObjectPage> {
     let space = BucketSpace::new(owner, bucket);
-    let mut objects = Objects { space, cursor: Cursor::new(view, space.objects(&list.prefix)) };
-    list_keys(&mut objects, list)
+    let has_delimiter = DelimiterFold::new(&list.prefix, list.delimiter.as_deref()).has_delimiter();
+    let cursor = Cursor::for_page(view, space.objects(&list.prefix), list.limit, has_delimiter);
+    list_keys(&mut Objects { space, cursor }, list)
 }
 
 /// A cursor over keys in order, with their objects, from a bucket or from a tree.
@@ -236,10 +238,19 @@ pub fn list_versions(
 ) -> Result<VersionPage> {
     let space = BucketSpace::new(owner, bucket);
     let fold = DelimiterFold::new(&list.prefix, list.delimiter.as_deref());
-    let mut objects = Cursor::new(view, space.objects(&list.prefix));
-    let mut others = Cursor::new(view, space.versions(&list.prefix));
+    let mut objects = Cursor::for_page(view, space.objects(&list.prefix), list.limit, fold.has_delimiter());
+    let mut others = Cursor::for_page(view, space.versions(&list.prefix), list.limit, fold.has_delimiter());
+    let mut is_after_deleted_key = false;
     if let Some(after) = &list.after {
-        skip_listed(space, &fold, after, &mut objects, &mut others)?;
+        let object = match after.version {
+            Some(_) => record::<VersionRecord>(view, &space.object(&after.key))?,
+            None => None,
+        };
+        is_after_deleted_key = after.version.is_some() && object.is_none();
+        skip_listed(space, &fold, after, object.as_ref(), &mut objects, &mut others);
+    }
+    if !fold.has_delimiter() {
+        end_at_page(space, list.limit, is_after_deleted_key, &mut objects, &mut others)?;
     }
 
     let mut page = VersionPage::default();
@@ -277,30 +288,49 @@ pub fn list_versions(
     Ok(page)
 }
 
+/// `object` is the row that the key of `after` has in `object`.
 fn skip_listed(
     space: BucketSpace,
     fold: &DelimiterFold<'_>,
     after: &VersionsAfter,
+    object: Option<&VersionRecord>,
     objects: &mut Cursor<'_>,
     others: &mut Cursor<'_>,
-) -> Result<()> {
+) {
     if let Some(listed) = fold.common_prefix(&after.key) {
         objects.skip_prefix(space.object(listed));
         others.skip_prefix(space.versions(listed).from);
-        return Ok(());
+        return;
     }
     let Some(version) = after.version else {
         objects.skip_past(space.object(&after.key));
         others.skip_to(space.versions_of(&after.key).to);
-        return Ok(());
+        return;
     };
     others.skip_past(space.version(&after.key, version));
-    objects.skip_to(space.object(&after.key));
-    if let Some((key, value)) = objects.peek()? {
-        let is_listed = key == space.object(&after.key) && VersionRecord::from_bytes(value)?.version >= version;
-        if is_listed {
-            objects.advance();
+    if object.is_some_and(|object| object.version >= version) {
+        objects.skip_past(space.object(&after.key));
+    } else {
+        objects.skip_to(space.object(&after.key));
+    }
+}
+
+/// Reads a page from one table, and ends the cursor of the other table at the last key that the page can reach. That
+/// table may have only tombstones, and every page would scan all of them: `object` has only tombstones where all keys
+/// were deleted, and `version` where all old versions have expired.
+fn end_at_page(
+    space: BucketSpace,
+    limit: usize,
+    is_after_deleted_key: bool,
+    objects: &mut Cursor<'_>,
+    others: &mut Cursor<'_>,
+) -> Result<()> {
+    if is_after_deleted_key {
+        if let Some(last) = others.key_ahead(limit)? {
+            objects.end_at(space.object(&format!("{}\0", version_key(last)?)));
         }
+    } else if let Some(last) = objects.key_ahead(limit)? {
+        others.end_at(space.versions_of(&object_key(last)?).from);
     }
     Ok(())
 }
@@ -350,6 +380,10 @@ impl<'a> DelimiterFold<'a> {
     /// An empty delimiter counts as none.
     pub(crate) fn new(prefix: &'a str, delimiter: Option<&'a str>) -> Self {
         Self { prefix, delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()) }
+    }
+
+    pub(crate) fn has_delimiter(&self) -> bool {
+        self.delimiter.is_some()
     }
 
     /// Returns the start of `key` up to and including the first delimiter after the prefix.

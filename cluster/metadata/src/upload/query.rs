@@ -117,7 +117,7 @@ pub fn list_uploads(
 ) -> Result<UploadPage> {
     let space = BucketSpace::new(owner, bucket);
     let fold = DelimiterFold::new(&list.prefix, list.delimiter.as_deref());
-    let mut cursor = Cursor::new(view, space.uploads(&list.prefix));
+    let mut cursor = Cursor::for_page(view, space.uploads(&list.prefix), list.limit, fold.has_delimiter());
     if let Some(after) = &list.after {
         match (fold.common_prefix(&after.key), after.upload) {
             (Some(listed), _) => cursor.skip_prefix(space.uploads(listed).from),

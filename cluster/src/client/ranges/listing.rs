@@ -14,7 +14,7 @@ use crate::id::OwnerKey;
 use crate::metadata::bucket::BucketRecord;
 use crate::metadata::bucket_range::listing::{JoinedPage, Listing, covered_names};
 use crate::metadata::bucket_range::message::LinkRecord;
-use crate::metadata::bucket_range::query;
+use crate::metadata::bucket_range::{RangeView, query};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::view::MetadataView;
 
@@ -93,7 +93,8 @@ impl MetadataClient {
             earlier.insert(owner, part.links);
             joined.add(part.page, end.as_deref());
         }
-        if earlier.len() > 1
+        if L::SHOWS_RENAMES
+            && earlier.len() > 1
             && let Some(home) = home
             && self.may_have_moved_since(known, home, bucket).await
             && self.may_have_sent_indirectly(&earlier).await?
@@ -146,11 +147,12 @@ fn read_part<L: Listing>(
     query: ListQuery<L>,
 ) -> impl Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<Part<L::Page>> + Send + Sync + 'static {
     move |view, owner, bucket| {
-        let page = query(view, owner, bucket, &list)?;
+        let page = query(&RangeView::new(view, owner, bucket), owner, bucket, &list)?;
         if bucket.range.is_none() {
             return Ok(Part { page, has_lock: false, links: Vec::new() });
         }
         let has_lock = query::has_lock(view, owner, bucket, &covered_names(&list, &position, &page))?;
-        Ok(Part { page, has_lock, links: query::links(view, owner)? })
+        let links = if L::SHOWS_RENAMES { query::links(view, owner)? } else { Vec::new() };
+        Ok(Part { page, has_lock, links })
     }
 }

@@ -7,7 +7,7 @@ use super::model::{Case, Run};
 use super::requests::{NAMES, PREFIXES};
 use super::rows::{plain_id, plain_version};
 use crate::bucket_range::listing::{JoinedPage, Listing, covered_names};
-use crate::bucket_range::{self, NameRange};
+use crate::bucket_range::{self, NameRange, RangeView};
 use crate::key::BucketSpace;
 use crate::object::query::{self, After, ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter};
 use crate::upload;
@@ -109,10 +109,12 @@ impl Run {
         while let Some((position, rest)) = joined.next_read() {
             let space = self.locate(MAIN, position);
             let names = self.divided.range(space).map_or(NameRange::ALL, |range| range.names.unwrap());
-            let page = rest.read(self.divided.view(space.owner), space);
             let record = self.divided.bucket(space).unwrap();
+            let view = self.divided.view(space.owner);
+            let page = rest.read(&RangeView::new(view, space.owner, &record), space);
+            assert_eq!(page, rest.read(view, space), "the bounds of the range hide a row");
             let covered = covered_names(rest, position, &page);
-            if bucket_range::query::has_lock(self.divided.view(space.owner), space.owner, &record, &covered).unwrap() {
+            if bucket_range::query::has_lock(view, space.owner, &record, &covered).unwrap() {
                 self.note(Case::PageWithPartialName, true);
                 self.deliver_until(|run| !run.has_partial_name(space));
                 return self.read_joined(list);
