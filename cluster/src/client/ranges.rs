@@ -6,6 +6,7 @@
 mod commit;
 mod courier;
 mod detour;
+mod items;
 mod leftovers;
 mod listing;
 mod map_cache;

@@ -8,7 +8,8 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::client::proposer::Attempts;
-use crate::client::ranges::{InRange, busy_error, unexpected};
+use crate::client::ranges::items::has_open_items;
+use crate::client::ranges::{InRange, busy_error};
 use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
@@ -24,7 +25,7 @@ use crate::metadata::replication::ReplicaContent;
 
 /// What a command carries besides its change and its time.
 #[derive(Clone, Copy, Default)]
-struct Envelope<'a> {
+pub(super) struct Envelope<'a> {
     request: Option<&'a EventRequest>,
     other_ranges_bytes: Option<u64>,
     /// When the commit began, if it gives a chunked blob its first reference.
@@ -32,7 +33,7 @@ struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
-    fn new(request: Option<&'a EventRequest>) -> Self {
+    pub(super) fn new(request: Option<&'a EventRequest>) -> Self {
         Self { request, ..Self::default() }
     }
 }
@@ -74,7 +75,7 @@ impl MetadataClient {
                 return self.follow_up(space, command, None, shared_start).await;
             }
             if self.inner.quota_readings.has_quota(space) {
-                command.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(change)).await?;
+                command.other_ranges_bytes = self.other_ranges_bytes_for(space, change).await?;
             }
             addressed = Some(space);
         }
@@ -107,7 +108,7 @@ impl MetadataClient {
                 Some(Outcome::Refused(Refusal::OtherRange { home })) => {
                     self.commit_in_divided(envelope, space.sibling(home), change).await
                 }
-                Some(outcome) if ItemResults::has_other_range(&outcome) => {
+                Some(outcome) if has_open_items(&outcome) => {
                     self.commit_items(request, space, change, Some(outcome)).await
                 }
                 Some(outcome) => self.share_changed_settings(space).await.map(|()| outcome),
@@ -154,7 +155,7 @@ impl MetadataClient {
         std::time::Duration::from_millis(u64::from(random[0] % 32))
     }
 
-    async fn locate(&self, bucket: BucketSpace, name: &str) -> Result<Option<Box<InRange<()>>>> {
+    pub(super) async fn locate(&self, bucket: BucketSpace, name: &str) -> Result<Option<Box<InRange<()>>>> {
         self.read_name(bucket.into(), name.to_owned(), |_, _, _| Ok(())).await
     }
 
@@ -176,7 +177,7 @@ impl MetadataClient {
     ) -> Result<Outcome> {
         let space = target.space();
         if target.bucket.quota_bytes.is_some() {
-            envelope.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(&mut change)).await?;
+            envelope.other_ranges_bytes = self.other_ranges_bytes_for(space, &mut change).await?;
         }
         change.readdress(space.bucket);
         let holder = match &mut change {
@@ -249,53 +250,13 @@ impl MetadataClient {
         Ok(outcome)
     }
 
-    /// Commits each item of a command in the range of its name. `first` is the outcome of the range that was asked first.
-    async fn commit_items(
-        &self,
-        request: Option<&EventRequest>,
-        bucket: BucketSpace,
-        change: OwnerChange,
-        first: Option<Outcome>,
-    ) -> Result<Outcome> {
-        let mut results = ItemResults::new(&change, first, bucket);
-        let mut attempts = Attempts::new();
-        let mut has_changed = results.has_any();
-        let with_changes = |error: Error, has_changed: bool| {
-            if has_changed {
-                Error::caused_by(ErrorKind::OutcomeUnknown, "some items were decided", error)
-            } else {
-                error
-            }
-        };
-        while let Some(&next) = results.open().first() {
-            let located = self.locate(bucket, item_name(&change, next)).await;
-            let Some(range) = located.map_err(|error| with_changes(error, has_changed))? else {
-                return Ok(Outcome::Refused(Refusal::NoSuchBucket));
-            };
-            let names = range.names();
-            let mut positions = results.open();
-            positions.retain(|at| names.as_ref().is_some_and(|names| names.contains(item_name(&change, *at))));
-            let mut part = with_items(&change, &positions);
-            part.readdress(range.bucket.id);
-            let committed = self.commit_at(Envelope::new(request), range.owner, part).await;
-            let open_before = results.open().len();
-            match committed.map_err(|error| with_changes(error, has_changed))? {
-                Outcome::Refused(Refusal::OtherRange { .. }) => {}
-                refused @ Outcome::Refused(_) => return Ok(refused),
-                outcome => results.fill(&positions, outcome)?,
-            }
-            if results.open().len() < open_before {
-                has_changed = true;
-                attempts = Attempts::new();
-            } else if !attempts.next(true).await {
-                return Err(with_changes(busy_error(), has_changed));
-            }
-        }
-        Ok(results.into_outcome())
-    }
-
     /// Commits the change under exactly this key.
-    async fn commit_at(&self, envelope: Envelope<'_>, owner: OwnerKey, change: OwnerChange) -> Result<Outcome> {
+    pub(super) async fn commit_at(
+        &self,
+        envelope: Envelope<'_>,
+        owner: OwnerKey,
+        change: OwnerChange,
+    ) -> Result<Outcome> {
         let mut command = unsent_command(envelope.request, Change::Owner { owner, change });
         command.other_ranges_bytes = envelope.other_ranges_bytes;
         Ok(self.commit_with_quota(command, envelope.shared_start).await?.0)
@@ -339,7 +300,7 @@ fn needs_follow_up(command: &Command, outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Refused(Refusal::OtherRange { .. }) => true,
         Outcome::Refused(_) => false,
-        _ => matches!(change.scope(), Scope::Settings { .. }) || ItemResults::has_other_range(outcome),
+        _ => matches!(change.scope(), Scope::Settings { .. }) || has_open_items(outcome),
     }
 }
 
@@ -347,94 +308,4 @@ fn needs_follow_up(command: &Command, outcome: &Outcome) -> bool {
 fn copied_from(target: BucketSpace, change: &OwnerChange) -> Option<OwnerKey> {
     let OwnerChange::CopyObject { copy, .. } = change else { return None };
     Some(target.sibling(copy.source_bucket).owner)
-}
-
-/// Returns the most bytes that a change adds to its bucket, or `None` if only its range knows that.
-fn added_bytes(change: &mut OwnerChange) -> Option<u64> {
-    match change {
-        OwnerChange::CopyObject { .. } | OwnerChange::RenameObject { .. } => None,
-        OwnerChange::PutReplica(put) => Some(put.replica.object.as_ref().map_or(0, |object| object.bytes)),
-        change => Some(change.new_content_mut().map_or(0, |new| new.bytes)),
-    }
-}
-
-fn item_name(change: &OwnerChange, position: usize) -> &str {
-    match change {
-        OwnerChange::DeleteObjects { deletes, .. } => &deletes[position].key,
-        OwnerChange::ImportVersions { versions, .. } => &versions[position].key,
-        _ => "",
-    }
-}
-
-/// Returns the command with only the items at these positions.
-fn with_items(change: &OwnerChange, positions: &[usize]) -> OwnerChange {
-    fn pick<T: Clone>(items: &[T], positions: &[usize]) -> Vec<T> {
-        positions.iter().map(|position| items[*position].clone()).collect()
-    }
-    match change {
-        OwnerChange::DeleteObjects { bucket, deletes, bypass_governance } => OwnerChange::DeleteObjects {
-            bucket: *bucket,
-            deletes: pick(deletes, positions),
-            bypass_governance: *bypass_governance,
-        },
-        OwnerChange::ImportVersions { bucket, versions } => {
-            OwnerChange::ImportVersions { bucket: *bucket, versions: pick(versions, positions) }
-        }
-        other => other.clone(),
-    }
-}
-
-/// The outcome of a command with items, in which `OtherRange` stands for an item that is still open.
-struct ItemResults(Outcome);
-
-impl ItemResults {
-    fn new(change: &OwnerChange, first: Option<Outcome>, bucket: BucketSpace) -> Self {
-        let open = Refusal::OtherRange { home: bucket.bucket };
-        Self(first.unwrap_or_else(|| match change {
-            OwnerChange::DeleteObjects { deletes, .. } => Outcome::ObjectsDeleted(vec![Err(open); deletes.len()]),
-            OwnerChange::ImportVersions { versions, .. } => Outcome::VersionsImported(vec![Err(open); versions.len()]),
-            _ => Outcome::Done,
-        }))
-    }
-
-    fn has_other_range(outcome: &Outcome) -> bool {
-        are_open(outcome).any(|is_open| is_open)
-    }
-
-    fn has_any(&self) -> bool {
-        are_open(&self.0).any(|is_open| !is_open)
-    }
-
-    fn open(&self) -> Vec<usize> {
-        are_open(&self.0).enumerate().filter(|(_, is_open)| *is_open).map(|(position, _)| position).collect()
-    }
-
-    /// Enters the results of a command that had the items at these positions.
-    fn fill(&mut self, positions: &[usize], part: Outcome) -> Result<()> {
-        fn enter<T>(results: &mut [T], positions: &[usize], part: Vec<T>) {
-            positions.iter().zip(part).for_each(|(position, result)| results[*position] = result);
-        }
-        match (&mut self.0, part) {
-            (Outcome::ObjectsDeleted(results), Outcome::ObjectsDeleted(part)) => enter(results, positions, part),
-            (Outcome::VersionsImported(results), Outcome::VersionsImported(part)) => enter(results, positions, part),
-            (_, other) => return Err(unexpected(&other)),
-        }
-        Ok(())
-    }
-
-    fn into_outcome(self) -> Outcome {
-        self.0
-    }
-}
-
-/// Tells for each result of a command with items whether another range has to decide it.
-fn are_open(outcome: &Outcome) -> impl Iterator<Item = bool> {
-    let (deleted, imported): (&[_], &[_]) = match outcome {
-        Outcome::ObjectsDeleted(results) => (results, &[]),
-        Outcome::VersionsImported(results) => (&[], results),
-        _ => (&[], &[]),
-    };
-    let refusals =
-        deleted.iter().map(|each| each.as_ref().err()).chain(imported.iter().map(|each| each.as_ref().err()));
-    refusals.map(|refusal| matches!(refusal, Some(Refusal::OtherRange { .. })))
 }

@@ -16,7 +16,7 @@ use crate::client::bucket_steps::NewBucket;
 use crate::client::ranges::{BucketRef, InRange};
 use crate::data::testing::test_nodes;
 use crate::error::Result;
-use crate::id::{BlobId, NodeId, OwnerKey, UserId};
+use crate::id::{BlobId, GroupId, NodeId, OwnerKey, UserId};
 use crate::metadata::bucket::{BucketRecord, BucketSetting};
 use crate::metadata::bucket_range::{Edge, Goal, RangeMove};
 use crate::metadata::command::Change;
@@ -29,6 +29,7 @@ use crate::metadata::object::query::{ListObjects, ObjectPage};
 use crate::metadata::object::{self, Content, ObjectRecord, ReferenceRecord, VersionKind, VersionRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::system_change::SystemChange;
 use crate::metadata::upload;
 use crate::metadata::view::{self, MetadataView};
 use crate::testing::{put_object, until};
@@ -52,6 +53,20 @@ async fn stop_all(mut nodes: Nodes) {
     while let Some(node) = nodes.running.keys().next().copied() {
         nodes.stop(node).await;
     }
+}
+
+/// Gives the keys from `boundary` on to a new group, and returns that.
+async fn split_group(nodes: &Nodes, boundary: OwnerKey) -> GroupId {
+    let map = nodes.on(FIRST).placement().map.clone();
+    let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
+    let begun = nodes.on(FIRST).metadata().commit(Change::System(begin)).await.unwrap();
+    let Outcome::SplitBegun { child } = begun else { panic!("{begun:?}") };
+    let has_child = |node: &NodeId| {
+        let cluster = nodes.on(*node);
+        cluster.placement().group_of(boundary) == child && cluster.groups().find(child).is_some()
+    };
+    nodes.wait("every node has the new group", || ALL.iter().all(has_child)).await;
+    child
 }
 
 /// The bucket `NAME` of the root user, as one node serves it.
@@ -140,6 +155,10 @@ impl TestBucket {
     }
 
     async fn copy(&self, source_key: &str, key: &str) -> Outcome {
+        self.commit(self.home, self.copy_change(source_key, key).await).await
+    }
+
+    async fn copy_change(&self, source_key: &str, key: &str) -> OwnerChange {
         let source = self.find(source_key).await;
         let copy = CopyObject {
             source_bucket: source.bucket.id,
@@ -155,11 +174,15 @@ impl TestBucket {
             random: 1,
             quota_bytes: None,
         };
-        self.commit(self.home, OwnerChange::copy_object(copy)).await
+        OwnerChange::copy_object(copy)
     }
 
     async fn rename(&self, source: &str, target: &str) -> Outcome {
-        let rename = OwnerChange::RenameObject {
+        self.commit(self.home, self.rename_change(source, target)).await
+    }
+
+    fn rename_change(&self, source: &str, target: &str) -> OwnerChange {
+        OwnerChange::RenameObject {
             token: None,
             bucket: self.home.bucket,
             source: source.to_owned(),
@@ -167,8 +190,7 @@ impl TestBucket {
             source_condition: WriteCondition::None,
             target_condition: WriteCondition::None,
             random: 1,
-        };
-        self.commit(self.home, rename).await
+        }
     }
 
     /// Returns the refusal of each delete, or `None` if it has succeeded.

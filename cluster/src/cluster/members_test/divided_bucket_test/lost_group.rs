@@ -1,7 +1,7 @@
 //! A reconciliation leaves out a group whose disks are all lost and drained.
 
-use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, large, stop_all, three_nodes};
-use crate::id::{GroupId, NodeId, OwnerKey, TokenId};
+use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, large, split_group, stop_all, three_nodes};
+use crate::id::{GroupId, NodeId, TokenId};
 use crate::metadata::bucket_range::recovery::loans::LoanCount;
 use crate::metadata::bucket_range::recovery::{RecoveryChange, Repair};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
@@ -18,20 +18,6 @@ const LOST_DISKS: [NodeId; 2] = [NodeId(4), NodeId(5)];
 
 async fn commit_system(nodes: &Nodes, change: SystemChange) -> Outcome {
     nodes.on(FIRST).metadata().commit(Change::System(change)).await.unwrap()
-}
-
-/// Gives the keys from `boundary` on to a new group, and returns that.
-async fn split_group(nodes: &Nodes, boundary: OwnerKey) -> GroupId {
-    let map = nodes.on(FIRST).placement().map.clone();
-    let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
-    let begun = commit_system(nodes, begin).await;
-    let Outcome::SplitBegun { child } = begun else { panic!("{begun:?}") };
-    let has_child = |node: &NodeId| {
-        let cluster = nodes.on(*node);
-        cluster.placement().group_of(boundary) == child && cluster.groups().find(child).is_some()
-    };
-    nodes.wait("every node has the new group", || ALL.iter().all(has_child)).await;
-    child
 }
 
 /// Returns the bucket of a new user who has no key in the group `avoided`.

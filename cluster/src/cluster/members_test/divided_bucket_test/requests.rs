@@ -1,17 +1,19 @@
 //! Reads, listings, deletes and settings reach the ranges that they concern, whatever map the node has cached.
 
 use bytes::Bytes;
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
 
-use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, delete_of, large, stop_all, three_nodes};
+use super::{ALL, Nodes, SMALL, TestBucket, assert_written, delete_of, large, split_group, stop_all, three_nodes};
 use crate::error::ErrorKind;
 use crate::id::{GroupId, NodeId, OwnerKey};
-use crate::metadata::bucket::{BucketSetting, Versioning};
+use crate::metadata::bucket::{BucketRecord, BucketSetting, Versioning};
 use crate::metadata::bucket_range::{Edge, Goal};
-use crate::metadata::command::Change;
 use crate::metadata::object::command::{DeleteObject, WriteCondition};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
-use crate::metadata::system_change::SystemChange;
+use crate::metadata::upload::query::{ListUploads, UploadPage, list_uploads};
+use crate::metadata::view::MetadataView;
 use crate::testing::until;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,20 +67,6 @@ async fn a_node_with_an_outdated_map_follows_the_ranges_without_the_system_group
         assert_eq!(with_old_map.find(name).await.space(), range, "{name}");
     }
     stop_all(nodes).await;
-}
-
-/// Gives the keys from `boundary` on a group of their own.
-async fn split_group(nodes: &Nodes, boundary: OwnerKey) -> GroupId {
-    let map = nodes.on(FIRST).placement().map.clone();
-    let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
-    let begun = nodes.on(FIRST).metadata().commit(Change::System(begin)).await.unwrap();
-    let Outcome::SplitBegun { child } = begun else { panic!("{begun:?}") };
-    let has_child = |node: &NodeId| {
-        let cluster = nodes.on(*node);
-        cluster.placement().group_of(boundary) == child && cluster.groups().find(child).is_some()
-    };
-    nodes.wait("the upper range has a group of its own", || ALL.iter().all(has_child)).await;
-    child
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,6 +148,60 @@ async fn deletes_in_several_ranges_are_answered_in_the_order_of_the_request() {
         );
         assert_eq!(bucket.list("").await.unwrap(), ["b", "u"]);
     }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletes_in_more_ranges_than_are_asked_at_once_keep_the_order_of_each_key() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let keys: Vec<String> = (10..30).map(|number| number.to_string()).collect();
+    for key in &keys {
+        bucket.split(key).await;
+        bucket.put(key, &SMALL).await;
+    }
+    let if_present = |key: &String| DeleteObject { condition: WriteCondition::MustExist, ..delete_of(key) };
+    let deletes = keys.iter().rev().chain(&keys).map(if_present).collect();
+    let addressee = bucket.find("20").await.space();
+    let expected = [vec![None; keys.len()], vec![Some(Refusal::NoSuchKey); keys.len()]].concat();
+    assert_eq!(bucket.delete_objects(addressee, deletes).await, expected);
+    assert!(bucket.list("").await.unwrap().is_empty());
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_between_ranges_do_not_hold_up_a_listing_of_uploads() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.put("a", &SMALL).await;
+    bucket.split("m").await;
+    let copier = bucket.through(&bucket.cluster);
+    let runtime = Handle::current();
+    // Whenever the lower range has been read, it sends a copy to the upper range.
+    let query = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord, list: &ListUploads| {
+        if range.is_home() {
+            assert_written(&block_in_place(|| runtime.block_on(copier.copy("a", "z"))));
+        }
+        list_uploads(view, owner, range.id, list)
+    };
+    let list = ListUploads { limit: 1000, ..ListUploads::default() };
+    let page = bucket.cluster.metadata().list_ranges(bucket.by_name(), list, query).await;
+    assert_eq!(page.unwrap(), Some(UploadPage::default()));
+    assert_eq!(bucket.list("").await.unwrap(), ["a", "z"]);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_or_a_rename_is_charged_the_size_of_its_source() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.put("a", &SMALL).await;
+    let upper = bucket.split("m").await;
+    let added_bytes =
+        async |mut change: OwnerChange| bucket.cluster.metadata().added_bytes(upper, &mut change).await.unwrap();
+    assert_eq!(added_bytes(bucket.copy_change("a", "z").await).await, Some(SMALL.len() as u64));
+    assert_eq!(added_bytes(bucket.rename_change("a", "z")).await, Some(SMALL.len() as u64));
+    assert_eq!(added_bytes(bucket.rename_change("missing", "z")).await, None);
     stop_all(nodes).await;
 }
 
