@@ -53,6 +53,9 @@ pub struct LargeBucketOptions {
     /// Objects that the fill writes. They share the bytes of one object of 64 KiB.
     #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u64).range(2..=OBJECTS_MAX))]
     objects: u64,
+    /// Objects of 4 KiB that clients store before the fill. Their bytes are in the database, and move with the group.
+    #[arg(long, default_value_t = PURGED_ENTRIES, value_parser = clap::value_parser!(u64).range(PURGED_ENTRIES..))]
+    inline_objects: u64,
     /// Run only these phases.
     #[arg(long, value_enum, value_delimiter = ',')]
     phase: Vec<Phase>,
@@ -89,7 +92,7 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let count_file = options.dir.join("objects");
     if wants(Phase::Fill) {
         ensure!(nodes.count() == 0, "{} is in use: delete it, or leave out the fill", options.dir.display());
-        let Filled { elapsed, bytes } = fill(&mut nodes, options.objects).await?;
+        let Filled { elapsed, bytes } = fill(&mut nodes, options.inline_objects, options.objects).await?;
         figures.add_and_print(format!("fill of {} objects", options.objects), elapsed.as_secs_f64(), "s");
         figures.add_and_print("  on disk", bytes as f64 / MIB, "MiB");
         figures.add_and_print("  for each object", bytes as f64 / options.objects as f64, "bytes");
@@ -129,7 +132,7 @@ struct Filled {
     bytes: u64,
 }
 
-async fn fill(nodes: &mut Nodes, count: u64) -> anyhow::Result<Filled> {
+async fn fill(nodes: &mut Nodes, inline_objects: u64, count: u64) -> anyhow::Result<Filled> {
     nodes.start()?;
     sleep(INITIALIZED_AFTER).await;
     let mut bucket = Bucket::on_last(nodes).await?;
@@ -137,7 +140,7 @@ async fn fill(nodes: &mut Nodes, count: u64) -> anyhow::Result<Filled> {
     let paths = Arc::new(|number: u64| format!("/{BUCKET}/first/{number:016x}"));
     let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, numbers: rand::random, paths };
     let first = Writers::start(&nodes.root_endpoints()?, &load);
-    first.wait_for_objects(PURGED_ENTRIES).await;
+    first.wait_for_objects(inline_objects).await;
     first.stop().await?;
     bucket.send(Method::PUT, SOURCE, "", writers::body(0, OBJECT_BYTES)).await?;
     drop(bucket);
@@ -206,7 +209,8 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
     let endpoints = nodes.root_endpoints()?;
     let writers = Writers::start(&endpoints, &puts(count, MOVE_CLIENTS, MOVE_PAUSE));
     let files = std::fs::read_dir(nodes.data_dir(0).join("rocks"))?.filter_map(Result::ok);
-    let tables = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
+    let tables =
+        files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst" || extension == "blob"));
     let table_bytes: u64 = tables.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum();
     let step_started = Instant::now();
     let mut peak_bytes = [0_u64; 2];
@@ -226,7 +230,11 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
     }
     let seconds = step_started.elapsed().as_secs_f64();
     figures.add_and_print("move to another node", seconds, "s");
-    figures.add_and_print("  tables of the old node, moved at", table_bytes as f64 / MIB / seconds, "MiB/s");
+    figures.add_and_print(
+        "  tables and blob files of the old node, moved at",
+        table_bytes as f64 / MIB / seconds,
+        "MiB/s",
+    );
     for (node, role) in ["old", "new"].into_iter().enumerate() {
         figures.add_and_print(format!("  peak disk space of the {role} node"), peak_bytes[node] as f64 / MIB, "MiB");
         figures.add_and_print(

@@ -81,6 +81,9 @@ impl RocksOptions {
         // Deleting obsolete files is slow on some file systems, so it never happens in the thread of a reader or
         // writer.
         options.set_avoid_unnecessary_blocking_io(true);
+        // `POSIX_FADV_RANDOM` turns off the kernel's read-ahead, and RocksDB has none of its own for a scan of blob files.
+        // A Raft snapshot would then wait for the disk at each payload.
+        options.set_advise_random_on_open(false);
         // Limits the number of file descriptors. The table cache reopens what it needs.
         options.set_max_open_files(i32::try_from(self.open_files_max).unwrap_or(i32::MAX));
         // Each shard of the table cache keeps at least one file, so 64 shards would exceed a small limit.

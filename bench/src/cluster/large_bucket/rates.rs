@@ -14,7 +14,7 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use super::objects::{self, BUCKET};
-use super::{LargeBucketOptions, PUT_CLIENTS, fill};
+use super::{LargeBucketOptions, PURGED_ENTRIES, PUT_CLIENTS, fill};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::writers::{Load, Writers};
 use crate::figures::Figures;
@@ -60,7 +60,7 @@ pub async fn compare(
 ) -> anyhow::Result<()> {
     let directory = TempDir::new_in(&options.dir)?;
     let mut fresh_nodes = Nodes::open_existing(&options.binary, directory.path(), &options.settings())?;
-    fill(&mut fresh_nodes, SMALL_OBJECTS).await?;
+    fill(&mut fresh_nodes, PURGED_ENTRIES, SMALL_OBJECTS).await?;
     fresh_nodes.start()?;
     let fresh = Store { nodes: &fresh_nodes, objects: SMALL_OBJECTS, put_bucket: EMPTY_BUCKET };
     let large = Store { nodes, objects: count, put_bucket: BUCKET };
