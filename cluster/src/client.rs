@@ -7,7 +7,9 @@ pub mod disk_roles;
 mod held_view;
 pub(crate) mod job_reads;
 mod mirror_uploads;
+mod open_views;
 pub(crate) mod placement;
+mod prefetch;
 mod proposal_checks;
 mod proposer;
 mod quota;
@@ -53,6 +55,7 @@ use crate::metadata::view::MetadataView;
 use crate::remote::Remotes;
 
 pub use held_view::HeldView;
+pub(crate) use open_views::OpenViews;
 pub(crate) use proposal_checks::ProposalAdmission;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;

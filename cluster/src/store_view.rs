@@ -14,8 +14,6 @@ use crate::metadata::key::{self, OwnerSpace};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::view::{MetadataView, Visit};
 
-pub use in_memory::InMemoryView;
-
 pub struct StoreView {
     snapshot: MetadataSnapshot,
     /// The owners whose records may be read. `None` means all owners.
@@ -49,10 +47,6 @@ impl StoreView {
         let touches_owner_keys = range.start < all.bounds().end && range.end > all.bounds().start;
         let is_inside = own.bounds().start <= range.start && range.end <= own.bounds().end;
         if touches_owner_keys && !is_inside { Err(owner_elsewhere_error()) } else { Ok(()) }
-    }
-
-    fn only_in_memory(&mut self, only: bool) {
-        self.snapshot.only_in_memory(only);
     }
 
     fn walk(&self, range: Range<&[u8]>, direction: Direction, visit: Visit<'_>) -> Result<()> {

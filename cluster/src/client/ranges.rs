@@ -24,6 +24,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 
+use crate::client::prefetch::{BucketSelector, Prefetch};
 use crate::client::proposer::Attempts;
 use crate::client::reader::{self, Answer};
 use crate::client::{MetadataClient, Route};
@@ -158,6 +159,14 @@ impl From<Probe> for Reply {
 }
 
 impl NameRead {
+    fn prefetch(&self, addressee: Addressee) -> Prefetch {
+        let (owner, bucket) = match (addressee.range(), &self.bucket) {
+            (None, BucketRef::Name { owner, name }) => (*owner, BucketSelector::Name(name.clone())),
+            (Some(space), _) | (None, &BucketRef::Id(space)) => (space.owner, BucketSelector::Id(space.bucket)),
+        };
+        Prefetch { owner, bucket, name: self.name.clone() }
+    }
+
     /// Runs the query if the addressee holds the name.
     fn probe(&self, view: &dyn MetadataView, addressee: Addressee) -> Result<Reply> {
         let (owner, record) = match (addressee.range(), &self.bucket) {
@@ -298,8 +307,10 @@ impl MetadataClient {
 
     async fn probe(&self, read: &Arc<NameRead>, addressee: Addressee) -> Result<Reply> {
         let owner = addressee.range().map_or(read.bucket.owner(), |range| range.owner);
+        let prefetch = || read.prefetch(addressee);
         let read = read.clone();
-        self.read(Route::Owner(owner), move |view| read.probe(view, addressee)).await
+        let query = reader::boxed(move |view| read.probe(view, addressee));
+        reader::unboxed(self.inner.reader.read_with_prefetch(Route::Owner(owner), query, Some(&prefetch)).await)
     }
 
     async fn load_map(&self, home: BucketSpace, bucket: &BucketRef) -> Result<Option<Arc<KnownMap>>> {

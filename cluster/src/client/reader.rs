@@ -11,6 +11,7 @@ use onggi_types::format::Record;
 use onggi_types::id::mix64;
 
 use crate::blocking;
+use crate::client::prefetch::LazyPrefetch;
 use crate::client::proposer::Attempts;
 use crate::client::read_index_calls::ReadIndexCalls;
 use crate::client::remote_view::RemoteView;
@@ -23,7 +24,7 @@ use crate::metadata::membership::{NodeRecord, NodeState};
 use crate::metadata::view::MetadataView;
 use crate::peer::Method;
 use crate::raft::Group;
-use crate::store_view::{InMemoryView, StoreView};
+use crate::store_view::StoreView;
 
 /// The timeout of one attempt. A leader that has lost its majority does not answer.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(1);
@@ -69,24 +70,20 @@ pub(crate) enum CurrentView {
 
 impl CurrentView {
     /// Runs `query` on the view: at once if memory can answer, and otherwise on a thread that may block.
-    pub async fn run_query(self, reader: &Reader, query: Query) -> Result<Answer> {
-        let view = match self {
-            Self::Remote(view) => Self::Remote(view),
-            Self::Local(view) => match InMemoryView::new(view).try_query(&*query) {
-                Ok(answer) => return answer,
-                Err(view) => Self::Local(view),
-            },
-            Self::Shared(view, holder) => {
-                let view = match InMemoryView::new(view).try_query(&*query) {
-                    Ok(answer) => return answer,
-                    Err(view) => view,
-                };
-                // If the holder's disk hangs, it must not take up the threads of this one.
-                return on_thread_of(Some(&holder), move || query(&view)).await;
-            }
+    pub async fn run_query(mut self, reader: &Reader, query: Query) -> Result<Answer> {
+        let from_memory = match &mut self {
+            Self::Local(view) | Self::Shared(view, _) => view.try_in_memory(&*query),
+            Self::Remote(view) => view.prefetched().try_query(&*query),
         };
-        let is_local = view.is_local();
-        let view = view.into_boxed();
+        if let Some(answer) = from_memory {
+            return answer;
+        }
+        if let Self::Shared(view, holder) = self {
+            // If the holder's disk hangs, it must not take up the threads of this one.
+            return on_thread_of(Some(&holder), move || query(&view)).await;
+        }
+        let is_local = self.is_local();
+        let view = self.into_boxed();
         reader.on_thread(is_local, move || query(&*view)).await
     }
 
@@ -135,15 +132,24 @@ impl Reader {
         self.routing.placement.group_of(owner)
     }
 
-    #[inline(never)]
     pub fn read(&self, route: Route, query: Query) -> BoxFuture<'_, Result<Answer>> {
+        self.read_with_prefetch(route, query, None)
+    }
+
+    #[inline(never)]
+    pub(super) fn read_with_prefetch<'a>(
+        &'a self,
+        route: Route,
+        query: Query,
+        prefetch: LazyPrefetch<'a>,
+    ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             if let Some(answer) = self.query_in_process_leader(route, &query) {
                 return answer;
             }
             let mut restarts = 0;
             loop {
-                let view = self.view(route).await?;
+                let view = self.view_for(|| self.target_of(route), prefetch).await?;
                 let is_local = view.is_local();
                 if is_local && let Route::Owner(owner) = route {
                     self.count_local_read(owner);
@@ -174,8 +180,8 @@ impl Reader {
         let placement = self.routing.placement.current();
         let replica_on = |node: &NodeId| Group::in_process(&self.routing.peers, *node, group);
         let leader = placement.voters(group).iter().filter_map(replica_on).find(|replica| replica.is_leader())?;
-        let view = leader.try_linearizable_view().filter(|view| view.covers(owner))?;
-        let answer = InMemoryView::new(view).try_query(&**query).ok()?;
+        let mut view = leader.try_linearizable_view().filter(|view| view.covers(owner))?;
+        let answer = view.try_in_memory(&**query)?;
         leader.count_work(owner);
         Some(answer)
     }
@@ -236,12 +242,15 @@ impl Reader {
     }
 
     pub async fn view(&self, route: Route) -> Result<CurrentView> {
-        self.view_for(|| match route {
+        self.view_for(|| self.target_of(route), None).await
+    }
+
+    /// Called for each attempt, because the owner may have moved to another group.
+    fn target_of(&self, route: Route) -> (GroupId, Option<OwnerKey>) {
+        match route {
             Route::System => (GroupId::SYSTEM, None),
-            // Looked up for each attempt: the owner may have moved to another group.
             Route::Owner(owner) => (self.routing.placement.group_of(owner), Some(owner)),
-        })
-        .await
+        }
     }
 
     pub fn system_replica(&self) -> &SystemReplica {
@@ -261,7 +270,7 @@ impl Reader {
     }
 
     pub async fn view_of_group(&self, group: GroupId) -> Result<CurrentView> {
-        self.view_for(|| (group, None)).await
+        self.view_for(|| (group, None), None).await
     }
 
     /// Waits until this node has applied the system group's log beyond `index`, and returns the new position. Never
@@ -270,12 +279,16 @@ impl Reader {
         self.routing.system.wait_applied_beyond(index).await
     }
 
-    async fn view_for(&self, target: impl Fn() -> (GroupId, Option<OwnerKey>) + Send) -> Result<CurrentView> {
+    async fn view_for(
+        &self,
+        target: impl Fn() -> (GroupId, Option<OwnerKey>) + Send,
+        prefetch: LazyPrefetch<'_>,
+    ) -> Result<CurrentView> {
         let mut attempts = Attempts::new();
         loop {
             self.routing.check_running()?;
             let (group, owner) = target();
-            let error = match self.attempt(group, owner, attempts.number()).await {
+            let error = match self.attempt(group, owner, prefetch, attempts.number()).await {
                 Ok(view) => return Ok(view),
                 Err(error) => error,
             };
@@ -292,10 +305,18 @@ impl Reader {
         }
     }
 
-    async fn attempt(&self, group: GroupId, owner: Option<OwnerKey>, attempt: u32) -> Result<CurrentView> {
+    async fn attempt(
+        &self,
+        group: GroupId,
+        owner: Option<OwnerKey>,
+        prefetch: LazyPrefetch<'_>,
+        attempt: u32,
+    ) -> Result<CurrentView> {
         match self.routing.current_group(group) {
             Some(replica) => Ok(self.view_on(self.local_view(&replica, owner, attempt).await?, replica)),
-            None => Ok(CurrentView::Remote(Box::pin(RemoteView::open(&self.routing, group, owner, attempt)).await?)),
+            None => Ok(CurrentView::Remote(
+                Box::pin(RemoteView::open(&self.routing, group, owner, prefetch, attempt)).await?,
+            )),
         }
     }
 
@@ -360,7 +381,7 @@ impl MetadataClient {
         Q: FnOnce(&dyn MetadataView) -> Result<T> + Send + 'static,
     {
         let routing = self.inner.reader.routing.with_leader_hint(GroupId::SYSTEM, node);
-        let view = RemoteView::open(&routing, GroupId::SYSTEM, None, 0).await?;
+        let view = RemoteView::open(&routing, GroupId::SYSTEM, None, None, 0).await?;
         on_thread_of(None, move || query(&view)).await
     }
 }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::client::SystemReplica;
 use crate::client::placement::PlacementView;
+use crate::client::remote_view::FinishedViews;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
 use crate::id::{GroupId, NodeId};
@@ -24,6 +25,7 @@ pub(crate) struct Routing {
     pub placement: PlacementView,
     pub peers: Peers,
     pub level: FormatLevel,
+    pub finished_views: FinishedViews,
     /// Leaders of groups that are not on this node, as other nodes last reported them. One entry per group.
     leader_hints: Arc<Mutex<HashMap<GroupId, NodeId>>>,
 }
@@ -37,7 +39,16 @@ impl Routing {
         peers: Peers,
         level: FormatLevel,
     ) -> Self {
-        Self { node, groups, system, placement, peers, level, leader_hints: Arc::default() }
+        Self {
+            node,
+            groups,
+            system,
+            placement,
+            peers,
+            level,
+            finished_views: FinishedViews::default(),
+            leader_hints: Arc::default(),
+        }
     }
 
     /// The group that decides a change, as far as this node knows.

@@ -1,20 +1,19 @@
 //! Metadata service: answers the proposals, read index requests and remote views that other nodes send to this node's
 //! groups. Only a view may ask a third node, for its read index, so calls never form a cycle.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_types::format::{Decoder, Record};
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::blocking;
+use crate::client::open_views::OpenViews;
+use crate::client::prefetch::{Prefetch, Prefetched};
 use crate::client::proposal_checks::ProposalAdmission;
 use crate::client::reader::Reader;
-use crate::client::remote_view::page;
+use crate::client::remote_view::{CALL_TIME_MAX, page};
 use crate::client::routing::Routing;
 use crate::client::wire::{
     CloseViewRequest, GetAnswer, GetRequest, OpenViewAnswer, OpenViewRequest, ProposeAnswer, ProposeRequest,
@@ -39,9 +38,14 @@ struct MetadataService {
 }
 
 /// Adds the handlers of metadata to `handlers`.
-pub(crate) fn with_metadata_handlers(handlers: Handlers, routing: Routing, admission: ProposalAdmission) -> Handlers {
+pub(crate) fn with_metadata_handlers(
+    handlers: Handlers,
+    routing: Routing,
+    admission: ProposalAdmission,
+    views: OpenViews,
+) -> Handlers {
     let reader = Reader::new(routing.clone());
-    let service = Arc::new(MetadataService { routing, admission, reader, views: OpenViews::default() });
+    let service = Arc::new(MetadataService { routing, admission, reader, views });
     handlers
         .with(Method::PROPOSE, method_handler(&service, MetadataService::propose))
         .with(Method::READ_INDEX, method_handler(&service, MetadataService::read_index))
@@ -91,7 +95,9 @@ impl MetadataService {
     }
 
     async fn open_view(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
-        let OpenViewRequest { group, owner } = Record::from_bytes(&payload)?;
+        let arrived_at = Instant::now();
+        let OpenViewRequest { group, owner, prefetch, finished_views } = Record::from_bytes(&payload)?;
+        finished_views.into_iter().for_each(|view| self.views.close(view));
         let replica = self.group(group)?;
         // The caller asks another replica, instead of waiting for this one.
         if replica.is_catching_up() {
@@ -105,8 +111,24 @@ impl MetadataService {
         if let Some(owner) = owner {
             replica.count_work(owner);
         }
-        let answer = OpenViewAnswer { view: self.views.open(view)?, leader: replica.leader_hint() };
+        let (prefetched, view) = self.prefetch(view, prefetch).await?;
+        // The caller has given up, so it would never close the view.
+        if arrived_at.elapsed() >= CALL_TIME_MAX {
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                format!("group {} was read too slowly on this disk", group.0),
+            ));
+        }
+        let answer = OpenViewAnswer { view: self.views.open(view)?, leader: replica.leader_hint(), prefetched };
         Ok(vec![answer.to_bytes_at(self.routing.level.current())])
+    }
+
+    async fn prefetch(&self, mut view: StoreView, prefetch: Option<Prefetch>) -> Result<(Prefetched, StoreView)> {
+        let Some(prefetch) = prefetch else { return Ok((Prefetched::default(), view)) };
+        match view.try_in_memory(|view| prefetch.read(view)) {
+            Some(prefetched) => Ok((prefetched, view)),
+            None => self.read(move || Ok((prefetch.read(&view), view))).await,
+        }
     }
 
     async fn get(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
@@ -144,57 +166,5 @@ impl MetadataService {
         let replica = self.routing.local_group(group).ok().filter(|replica| !replica.should_be_avoided());
         let context = || format!("group {} is not open on this disk, or the disk is slow or has failed", group.0);
         replica.ok_or_else(|| Error::new(ErrorKind::NotFound, context()))
-    }
-}
-
-// Open views: states of this node's groups that other nodes read from. An open view keeps deleted data on the disk.
-// Invariant: there are at most `VIEWS_MAX`. Views that were not read for `IDLE_MAX` are closed when the next one is
-// opened.
-
-const VIEWS_MAX: usize = 1024;
-
-const IDLE_MAX: Duration = Duration::from_secs(30);
-
-#[derive(Default)]
-pub(crate) struct OpenViews {
-    inner: Mutex<ViewTable>,
-}
-
-#[derive(Default)]
-struct ViewTable {
-    views: HashMap<u64, OpenView>,
-    last_id: u64,
-}
-
-struct OpenView {
-    view: Arc<StoreView>,
-    last_used_at: Instant,
-}
-
-impl OpenViews {
-    pub fn open(&self, view: StoreView) -> Result<u64> {
-        let mut inner = self.inner.lock();
-        let now = Instant::now();
-        inner.views.retain(|_, open| now - open.last_used_at < IDLE_MAX);
-        if inner.views.len() >= VIEWS_MAX {
-            return Err(Error::new(ErrorKind::Overloaded, "too many views are open on this disk"));
-        }
-        inner.last_id += 1;
-        let id = inner.last_id;
-        inner.views.insert(id, OpenView { view: Arc::new(view), last_used_at: now });
-        Ok(id)
-    }
-
-    pub fn get(&self, id: u64) -> Result<Arc<StoreView>> {
-        let mut inner = self.inner.lock();
-        let Some(open) = inner.views.get_mut(&id) else {
-            return Err(Error::new(ErrorKind::Unavailable, "the view was closed; it had not been read for a while"));
-        };
-        open.last_used_at = Instant::now();
-        Ok(open.view.clone())
-    }
-
-    pub fn close(&self, id: u64) {
-        self.inner.lock().views.remove(&id);
     }
 }

@@ -1,5 +1,6 @@
 //! Wire: messages between nodes about metadata. Each is a versioned record (docs/internals/data-layout.md).
 
+use crate::client::prefetch::{Prefetch, Prefetched};
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::outcome::Outcome;
@@ -36,12 +37,17 @@ pub struct ReadIndexAnswer {
 }
 
 /// The request of `VIEW_OPEN`.
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("open view request", version = 2)]
 pub struct OpenViewRequest {
     pub group: GroupId,
     /// The owner whose records will be read. The request is refused if the group does not hold that owner.
     pub owner: Option<OwnerKey>,
+    #[since(level = 4)]
+    pub prefetch: Option<Prefetch>,
+    /// Earlier views of the caller. They are closed even if this request is refused.
+    #[since(level = 4)]
+    pub finished_views: Vec<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Record)]
@@ -51,6 +57,8 @@ pub struct OpenViewAnswer {
     /// The leader, as far as the answering node knows.
     #[since(level = 4)]
     pub leader: Option<NodeId>,
+    #[since(level = 4)]
+    pub prefetched: Prefetched,
 }
 
 /// The request of `VIEW_GET`.
@@ -82,7 +90,7 @@ pub struct ScanRequest {
 #[record("scan answer")]
 pub struct ScanAnswer {
     pub pairs: Vec<Pair>,
-    /// There are more pairs after the last one.
+    /// More pairs may follow the last one.
     pub more: bool,
 }
 
@@ -106,6 +114,7 @@ mod tests {
     use expect_test::expect;
     use onggi_types::format::{Level, Record};
 
+    use crate::client::prefetch::BucketSelector;
     use crate::client::wire::*;
 
     fn bytes_of<R: Record + Debug + PartialEq>(message: R) -> String {
@@ -126,8 +135,8 @@ mod tests {
             bytes_of(ProposeAnswer::NotLeader { leader: Some(NodeId(2)) }),
             bytes_of(ReadIndexRequest { group }),
             bytes_of(ReadIndexAnswer { index: 300 }),
-            bytes_of(OpenViewRequest { group, owner: Some(OwnerKey(5)) }),
-            bytes_of(OpenViewAnswer { view, leader: None }),
+            bytes_of(OpenViewRequest { group, owner: Some(OwnerKey(5)), prefetch: None, finished_views: Vec::new() }),
+            bytes_of(OpenViewAnswer { view, leader: None, prefetched: Prefetched::default() }),
             bytes_of(GetRequest { view, key: b"k".to_vec() }),
             bytes_of(GetAnswer { value: Some(b"v".to_vec()) }),
             bytes_of(ScanRequest { view, from: b"a".to_vec(), to: b"b".to_vec(), reverse: true, pairs_max: 16 }),
@@ -153,8 +162,17 @@ mod tests {
 
     #[test]
     fn an_opened_view_names_the_leader_only_when_all_releases_can_read_that() {
-        let answer = OpenViewAnswer { view: 7, leader: Some(NodeId(2)) };
+        let answer = OpenViewAnswer { view: 7, leader: Some(NodeId(2)), prefetched: Prefetched::default() };
         assert_eq!(answer.to_bytes_at(Level(3))[..], [1, 7]);
-        assert_eq!(answer.to_bytes_at(Level(4))[..], [2, 7, 1, 2]);
+        assert_eq!(answer.to_bytes_at(Level(4))[..], [2, 7, 1, 2, 0]);
+    }
+
+    #[test]
+    fn a_request_has_its_prefetch_and_finished_views_only_when_all_releases_can_read_them() {
+        let prefetch = Prefetch { owner: OwnerKey(5), bucket: BucketSelector::Name("b".into()), name: "k".into() };
+        let request =
+            OpenViewRequest { group: GroupId(3), owner: None, prefetch: Some(prefetch), finished_views: vec![7] };
+        assert_eq!(request.to_bytes_at(Level(3))[..], [2, 3, 0]);
+        assert_eq!(request.to_bytes_at(Level(4))[..], [3, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 5, 1, 1, b'b', 1, b'k', 1, 7]);
     }
 }

@@ -16,7 +16,9 @@ use onggi_types::format::Level;
 use tokio::sync::watch;
 
 use crate::client::placement::{Placement, PlacementPublisher};
-use crate::client::{MetadataClient, ProposalAdmission, Route, Routing, SystemReplica, with_metadata_handlers};
+use crate::client::{
+    MetadataClient, OpenViews, ProposalAdmission, Route, Routing, SystemReplica, with_metadata_handlers,
+};
 use crate::clock::{ClockSync, ClusterClock};
 use crate::cluster::Cluster;
 use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
@@ -317,6 +319,7 @@ pub(crate) struct StartingCluster {
     pub is_bootstrapping: bool,
     routing: Routing,
     admission: ProposalAdmission,
+    views: OpenViews,
 }
 
 impl StartingCluster {
@@ -442,6 +445,7 @@ impl StartingCluster {
             is_bootstrapping,
             routing,
             admission,
+            views: OpenViews::default(),
         })
     }
 
@@ -456,7 +460,8 @@ impl StartingCluster {
         let handlers = self.clock.handlers(handlers);
         let handlers = serve_groups(groups, LoadReporter::handlers(groups, placement, handlers));
         let handlers = self.feed.handlers(handlers);
-        let handlers = with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone());
+        let handlers =
+            with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone(), self.views.clone());
         let Some(membership) = &self.membership else { return handlers };
         let announcements = AnnouncementService::new(membership.clone(), self.addresses.clone());
         handlers.with(Method::JOIN, JoinService::new(membership.clone())).with(Method::ANNOUNCE, announcements)

@@ -17,33 +17,26 @@ use crate::metadata::view::{MetadataView, Visit};
 /// is longer, and is read on a blocking thread.
 const VISITS_MAX: u32 = 32;
 
-pub struct InMemoryView {
-    view: StoreView,
+struct InMemoryView<'a> {
+    view: &'a StoreView,
     visits_left: Cell<u32>,
     has_given_up: Cell<bool>,
 }
 
-impl InMemoryView {
-    pub fn new(mut view: StoreView) -> Self {
-        view.only_in_memory(true);
-        Self { view, visits_left: Cell::new(VISITS_MAX), has_given_up: Cell::new(false) }
+impl StoreView {
+    /// Runs `query` without blocking. Returns `None` if the view had to give up. The caller then repeats the query on a
+    /// thread that may block.
+    pub fn try_in_memory<T>(&mut self, query: impl FnOnce(&dyn MetadataView) -> T) -> Option<T> {
+        self.snapshot.only_in_memory(true);
+        let view = InMemoryView { view: self, visits_left: Cell::new(VISITS_MAX), has_given_up: Cell::new(false) };
+        let answer = query(&view);
+        let has_given_up = view.has_given_up.get();
+        self.snapshot.only_in_memory(false);
+        if has_given_up { None } else { Some(answer) }
     }
+}
 
-    /// Runs `query` and returns its result in `Ok`. If the view had to give up, returns `Err` with a view on which the
-    /// caller repeats the query, on a thread that may block.
-    pub fn try_query<T>(
-        self,
-        query: impl FnOnce(&dyn MetadataView) -> Result<T>,
-    ) -> std::result::Result<Result<T>, StoreView> {
-        let answer = query(&self);
-        if !self.has_given_up.get() {
-            return Ok(answer);
-        }
-        let mut view = self.view;
-        view.only_in_memory(false);
-        Err(view)
-    }
-
+impl InMemoryView<'_> {
     /// Gives up if `read` failed. That includes real errors: the blocking read runs into them again and reports them.
     fn or_give_up<T>(&self, read: Result<T>) -> Result<T> {
         self.has_given_up.set(self.has_given_up.get() || read.is_err());
@@ -67,7 +60,7 @@ impl InMemoryView {
     }
 }
 
-impl MetadataView for InMemoryView {
+impl MetadataView for InMemoryView<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.or_give_up(self.view.get(key))
     }
@@ -111,18 +104,18 @@ mod tests {
             let mut batch = engine.metadata_store().batch();
             (0..OWNERS).for_each(|owner| batch.put(&OwnerSpace(OwnerKey(owner)).owner(), b"x"));
             engine.metadata_store().apply(batch).unwrap();
-            let view = || InMemoryView::new(StoreView::new(engine.metadata_store().snapshot()));
-            assert_eq!(view().try_query(first).ok().unwrap().unwrap(), Some("x".into()));
+            let mut view = StoreView::new(engine.metadata_store().snapshot());
+            assert_eq!(view.try_in_memory(first).unwrap().unwrap(), Some("x".into()));
             let short = u64::from(VISITS_MAX);
-            assert_eq!(view().try_query(|view| count(view, short)).ok().unwrap().unwrap(), short);
+            assert_eq!(view.try_in_memory(|view| count(view, short)).unwrap().unwrap(), short);
             // It also gives up if the query ignores the error.
-            let waiting = view().try_query(|view| Ok(count(view, OWNERS).unwrap_or(0))).expect_err("gives up");
-            assert_eq!(count(&waiting, OWNERS).unwrap(), OWNERS);
+            assert_eq!(view.try_in_memory(|view| count(view, OWNERS).unwrap_or(0)), None);
+            assert_eq!(count(&view, OWNERS).unwrap(), OWNERS);
             engine.close().await.unwrap();
         }
         let engine = directory.open().await;
-        let view = InMemoryView::new(StoreView::new(engine.metadata_store().snapshot()));
-        let waiting = view.try_query(first).expect_err("no block is in memory yet");
-        assert_eq!(first(&waiting).unwrap(), Some("x".into()));
+        let mut view = StoreView::new(engine.metadata_store().snapshot());
+        assert!(view.try_in_memory(first).is_none(), "no block is in memory yet");
+        assert_eq!(first(&view).unwrap(), Some("x".into()));
     }
 }

@@ -7,7 +7,7 @@ use onggi_tasks::jobs::Jobs;
 use onggi_types::layout::SpreadBuckets;
 
 use crate::client::placement::Placement;
-use crate::client::{MetadataClient, Route, bucket_steps};
+use crate::client::{MetadataClient, OpenViews, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::start::StartingCluster;
 use crate::cluster::start::addresses::refresh_without_leader;
@@ -99,6 +99,7 @@ impl StartingCluster {
                 maps.clone().follow(placement, replicas.clone(), stop)
             });
             jobs.spawn_resumable("system feed", self.feed, SystemFeed::run);
+            jobs.spawn_resumable("view expiry", self.views, OpenViews::run_expiry);
             let shared = options.host.placement.clone();
             let updater =
                 PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses.clone(), shared);
