@@ -145,6 +145,17 @@ pub enum Content {
 }
 
 impl Content {
+    /// Gives an inline payload the id `new`, so that another owner key can store it. Other contents stay as they are.
+    pub fn rename_payload(&mut self, new: BlobId) {
+        let Self::Inline { blob, written_as } = self else { return };
+        if blob.is_encrypted() {
+            written_as.get_or_insert(*blob);
+            *blob = new.encrypted();
+        } else {
+            *blob = new;
+        }
+    }
+
     /// Returns whether the bytes are encrypted. Each part of an upload has its own content.
     pub fn is_encrypted(&self) -> bool {
         match self {

@@ -221,16 +221,12 @@ fn unload_piece(draft: &mut Draft<'_>, space: BucketSpace, piece: Piece) -> Resu
     let Piece { mut content, bytes, payload, lender } = piece;
     match &mut content {
         Content::Empty | Content::Parts { .. } => {}
-        Content::Inline { blob, written_as } => {
-            let new = BlobId::new(space.owner, draft.time_ms, draft.next_clock());
-            if blob.is_encrypted() {
-                written_as.get_or_insert(*blob);
-                *blob = new.encrypted();
-            } else {
-                *blob = new;
-            }
-            if let Some(payload) = payload {
-                draft.put_inline(*blob, payload);
+        Content::Inline { .. } => {
+            content.rename_payload(BlobId::new(space.owner, draft.time_ms, draft.next_clock()));
+            if let Content::Inline { blob, .. } = content
+                && let Some(payload) = payload
+            {
+                draft.put_inline(blob, payload);
             }
         }
         // The loan has come back to its lender, which still counts it unless a recovery has discarded that.

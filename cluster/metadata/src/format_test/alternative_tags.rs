@@ -180,6 +180,10 @@ fn only_a_payload_that_has_moved_has_a_new_tag() {
     let id = &blob.as_bytes()[..];
     check(&[&[1][..], id].concat(), 1, Content::Inline { blob, written_as: None });
     check(&[&[6][..], id, id].concat(), 4, Content::Inline { blob, written_as: Some(blob) });
+    let new = NewContent::inline(blob, Bytes::from_static(b"p"));
+    check(&[&[1, 1][..], id, &[1, b'p']].concat(), 1, new.clone());
+    let renamed = NewContent { content: Content::Inline { blob, written_as: Some(blob) }, ..new };
+    check(&[&[1, 8][..], id, id, &[1, b'p']].concat(), 4, renamed);
 }
 
 #[test]

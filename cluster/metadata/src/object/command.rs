@@ -30,7 +30,7 @@ impl Field for NewContent {
         self.bytes.write(encoder);
         match (self.content.clone(), self.synced_on.clone()) {
             (Content::Empty, _) => Carried::Empty,
-            (Content::Inline { blob, .. }, _) => Carried::Inline { blob },
+            (Content::Inline { blob, written_as }, _) => Carried::Inline { blob, written_as },
             (Content::Blob { blob, chunk_bytes, compression: None, written_as: None }, Some(synced_on)) => {
                 Carried::SyncedBlob { blob, chunk_bytes, synced_on }
             }
@@ -48,7 +48,7 @@ impl Field for NewContent {
         let bytes = Field::read(decoder)?;
         let (content, synced_on) = match Carried::read(decoder)? {
             Carried::Empty => (Content::Empty, None),
-            Carried::Inline { blob } => (Content::Inline { blob, written_as: None }, None),
+            Carried::Inline { blob, written_as } => (Content::Inline { blob, written_as }, None),
             Carried::Blob { blob, chunk_bytes, compression, written_as } => {
                 (Content::Blob { blob, chunk_bytes, compression, written_as }, None)
             }
@@ -179,8 +179,9 @@ pub enum WriteCondition {
 enum Carried {
     #[tag(0, level = 1)]
     Empty,
-    #[tag(1, level = 1)]
-    Inline { blob: BlobId },
+    #[tag(1, level = 1, omits(written_as))]
+    #[tag(8, level = 4, unwraps(written_as))]
+    Inline { blob: BlobId, written_as: Option<BlobId> },
     #[tag(2, level = 1, omits(compression, written_as))]
     #[tag(5, level = 4, unwraps(compression), omits(written_as))]
     #[tag(7, level = 4, unwraps(written_as))]

@@ -12,7 +12,7 @@ use crate::client::ranges::items::has_open_items;
 use crate::client::ranges::{InRange, busy_error};
 use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::OwnerKey;
+use crate::id::{BlobId, OwnerKey};
 use crate::metadata::bucket_range::scope::Scope;
 use crate::metadata::bucket_range::{Forward, RangeChange, query};
 use crate::metadata::command::{Change, Command};
@@ -200,8 +200,14 @@ impl MetadataClient {
             {
                 return Err(busy_error());
             }
-            change => match change.new_content_mut().map(|new| &new.content) {
-                Some(Content::Inline { blob, .. } | Content::Blob { blob, .. }) => blob.owner(),
+            change => match change.new_content_mut().map(|new| &mut new.content) {
+                Some(Content::Blob { blob, .. }) => blob.owner(),
+                Some(Content::Inline { blob, .. }) if blob.owner() == space.owner => space.owner,
+                // An inline payload travels in its command, so no other key has to lend it.
+                Some(inline @ Content::Inline { .. }) => {
+                    inline.rename_payload(self.new_payload_id(space.owner));
+                    space.owner
+                }
                 _ => space.owner,
             },
         };
@@ -210,6 +216,12 @@ impl MetadataClient {
         } else {
             self.forward(envelope, holder, space, change).await
         }
+    }
+
+    fn new_payload_id(&self, owner: OwnerKey) -> BlobId {
+        let mut random = [0; 8];
+        self.inner.random.fill(&mut random);
+        BlobId::new(owner, self.now_ms(), u64::from_be_bytes(random))
     }
 
     /// Sends a write from the key that has its bytes to `target`, and fetches the answer.

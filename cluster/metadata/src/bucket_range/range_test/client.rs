@@ -64,13 +64,12 @@ pub(super) fn versions_of(view: &dyn MetadataView, space: BucketSpace, name: &st
     versions
 }
 
-/// Gives the body of the change an id under `key`. Returns `false` if the change has no body.
-fn store_body_for(change: &mut OwnerChange, key: OwnerKey) -> bool {
+/// Gives the body of the change an id under `key`, if it has a body.
+fn store_body_for(change: &mut OwnerChange, key: OwnerKey) {
     let content = change.new_content_mut().map(|new| &mut new.content);
-    let Some(Content::Inline { blob, .. } | Content::Blob { blob, .. }) = content else { return false };
+    let Some(Content::Inline { blob, .. } | Content::Blob { blob, .. }) = content else { return };
     let plain = BlobId::new(key, blob.created_ms(), 0);
     *blob = if blob.is_encrypted() { plain.encrypted() } else { plain };
-    true
 }
 
 impl Run {
@@ -174,7 +173,16 @@ impl Run {
             }
             change => {
                 let key = *request.stored_for.get_or_insert(target.owner);
-                if store_body_for(change, key) { key } else { target.owner }
+                store_body_for(change, key);
+                match change.new_content_mut().map(|new| &mut new.content) {
+                    Some(Content::Blob { .. }) => key,
+                    Some(inline @ &mut Content::Inline { blob, .. }) if key != target.owner => {
+                        self.note(Case::RenamedPayload, blob.is_encrypted());
+                        inline.rename_payload(BlobId::new(target.owner, blob.created_ms(), 0));
+                        target.owner
+                    }
+                    _ => target.owner,
+                }
             }
         };
         if sender == target.owner {

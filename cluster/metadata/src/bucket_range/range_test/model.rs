@@ -39,6 +39,7 @@ pub(super) enum Case {
     MoveAtUpperEdge,
     SeveralParcels,
     RepeatedDelivery,
+    RenamedPayload,
     ForwardedPut,
     ForwardedCopy,
     ForwardedRename,

@@ -5,9 +5,11 @@ use futures::TryStreamExt;
 use md5::{Digest, Md5};
 
 use super::{Nodes, SMALL, TestBucket, assert_written, large, stop_all};
+use crate::client::Route;
 use crate::data::testing::test_nodes;
 use crate::id::{UploadId, VersionId};
 use crate::metadata::bucket::{BucketSetting, Versioning};
+use crate::metadata::bucket_range::query;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::object::command::{VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
@@ -36,6 +38,32 @@ async fn a_body_whose_name_moves_before_its_commit_follows_the_name() {
             assert_eq!(bucket.get(key).await, body, "{key}");
         }
     }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_body_follows_its_name_without_a_message_and_keeps_its_key() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    let upper = bucket.split("m").await;
+    let messages_sent = async || {
+        let metadata = bucket.cluster.metadata();
+        let link = metadata.read(Route::Owner(home.owner), move |view| query::link(view, home.owner, upper.owner));
+        link.await.unwrap().sent
+    };
+    let before = messages_sent().await;
+    for (key, is_encrypted) in [("y", false), ("z", true)] {
+        let content = bucket.store(home, &SMALL, is_encrypted).await;
+        assert_written(&bucket.commit_put(home, key, content).await);
+        let content = bucket.object(key).await.content;
+        let Content::Inline { blob, .. } = content else { panic!("{content:?}") };
+        assert_eq!((blob.owner(), blob.is_encrypted()), (upper.owner, is_encrypted));
+        assert_eq!(bucket.get(key).await, SMALL);
+    }
+    assert_eq!(messages_sent().await, before);
+    bucket.merge(upper).await;
+    assert_eq!(bucket.get("z").await, SMALL);
     stop_all(nodes).await;
 }
 
