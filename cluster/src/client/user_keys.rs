@@ -56,21 +56,21 @@ impl MetadataClient {
         let enough = found.len().saturating_add(limit);
         // A name may outlast its bucket, so one page of names may be too few.
         for page in spread_ids.chunks(limit.max(1)) {
-            let mut page: Vec<BucketId> = page.to_vec();
-            page.sort_unstable();
-            let keys = RangeRecord { first: user.key_of(page[0]), last: user.key_of(page[page.len() - 1]) };
-            let bucket_query = query.clone();
-            let in_group = move |view: &dyn MetadataView, part: RangeRecord| {
-                let mut found = Vec::new();
-                for id in page.iter().filter(|id| part.contains(user.key_of(**id))) {
-                    let owner = user.key_of(*id);
-                    let Some(bucket) = bucket::query::bucket_by_id(view, owner, *id)? else { continue };
-                    let result = bucket_query(view, owner, &bucket)?;
-                    found.push((bucket, result));
-                }
-                Ok(found)
-            };
-            found.extend(self.read_parts(keys, in_group).await?);
+            for ids in self.ids_by_group(user, page) {
+                let keys = RangeRecord { first: user.key_of(ids[0]), last: user.key_of(ids[ids.len() - 1]) };
+                let bucket_query = query.clone();
+                let in_group = move |view: &dyn MetadataView, part: RangeRecord| {
+                    let mut found = Vec::new();
+                    for id in ids.iter().filter(|id| part.contains(user.key_of(**id))) {
+                        let owner = user.key_of(*id);
+                        let Some(bucket) = bucket::query::bucket_by_id(view, owner, *id)? else { continue };
+                        let result = bucket_query(view, owner, &bucket)?;
+                        found.push((bucket, result));
+                    }
+                    Ok(found)
+                };
+                found.extend(self.read_parts(keys, in_group).await?);
+            }
             if found.len() >= enough {
                 break;
             }
@@ -78,6 +78,14 @@ impl MetadataClient {
         found.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         found.truncate(limit);
         Ok(found)
+    }
+
+    /// Sorts spread buckets into one list for each group that has any. The groups between them may hold only key ranges.
+    fn ids_by_group(&self, user: UserId, ids: &[BucketId]) -> Vec<Vec<BucketId>> {
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        let group_of = |id: &BucketId| self.group_of(user.key_of(*id));
+        ids.chunk_by(|one, next| group_of(one) == group_of(next)).map(<[BucketId]>::to_vec).collect()
     }
 
     /// Runs `query` for the user's own key, and for each other key of the user that has any record. Each key range of

@@ -1,7 +1,9 @@
-//! A reconciliation leaves out a group whose disks are all lost and drained.
+//! A group whose disks are all lost and drained holds up neither a reconciliation nor the list of buckets.
 
-use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, large, split_group, stop_all, three_nodes};
-use crate::id::{GroupId, NodeId, TokenId};
+use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, stop_all, three_nodes};
+use crate::client::bucket_steps::NewBucket;
+use crate::client::user_keys::ListBuckets;
+use crate::id::{GroupId, NodeId, TokenId, UserId};
 use crate::metadata::bucket_range::recovery::loans::LoanCount;
 use crate::metadata::bucket_range::recovery::{RecoveryChange, Repair};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
@@ -121,5 +123,26 @@ async fn a_round_ends_without_a_group_that_is_given_up_and_keeps_borrowed_blobs(
         assert_eq!(bucket.get(key).await, large(), "{key}");
     }
     drop((bucket, other, metadata));
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn buckets_are_listed_without_a_group_that_holds_only_a_range() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create_with(&nodes, NewBucket::default(), true).await;
+    let metadata = bucket.cluster.metadata();
+    let lost_range = bucket.split("m").await;
+    let created = metadata.create_bucket_steps(UserId::ROOT, "later".to_owned(), NewBucket::default(), true).await;
+    let Ok(Outcome::BucketCreated { bucket: later }) = created else { panic!("{created:?}") };
+    let lost_group = split_group(&nodes, lost_range.owner).await;
+    split_group(&nodes, UserId::ROOT.key_of(later)).await;
+    strand_on_drained_disks(&mut nodes, lost_group).await;
+
+    let list = ListBuckets { prefix: String::new(), after: None, limit: 10 };
+    let buckets = metadata.read_buckets(UserId::ROOT, list, |_, _, _| Ok(())).await.unwrap();
+    let names: Vec<String> = buckets.into_iter().map(|(record, ())| record.name).collect();
+    assert_eq!(names, [NAME, "later"]);
+    drop((bucket, metadata));
     stop_all(nodes).await;
 }
