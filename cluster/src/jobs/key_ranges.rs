@@ -4,7 +4,7 @@
 //! Invariant: until a bucket is divided, the job waits for a change of the system group and costs nothing. Afterwards,
 //! it reads a group without work again only when the group or the maps have changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -37,6 +37,50 @@ enum Task {
     Deliver { from: OwnerKey, to: OwnerKey },
     FinishRename(BucketSpace),
     ForgetAnswers(OwnerKey),
+}
+
+impl Task {
+    fn is_same_kind(&self, other: &Self) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other)
+    }
+}
+
+/// The tasks that run, and those that wait for a place among them. A task that has waited longer begins first.
+#[derive(Default)]
+struct Schedule {
+    running: BTreeSet<Task>,
+    queued: VecDeque<Task>,
+}
+
+impl Schedule {
+    /// Returns whether the task may begin, and then counts it as running.
+    fn admit(&mut self, task: Task) -> bool {
+        self.running.iter().filter(|other| task.is_same_kind(other)).count() < TASKS_MAX && self.running.insert(task)
+    }
+
+    /// Replaces the queued tasks, of which those that are still due keep their places. Returns the tasks that begin now.
+    fn set_due(&mut self, mut due: BTreeSet<Task>) -> Vec<Task> {
+        self.queued.retain(|task| due.remove(task));
+        due.retain(|task| !self.running.contains(task));
+        let mut admitted = Vec::new();
+        for task in due {
+            if self.admit(task) {
+                admitted.push(task);
+            } else {
+                self.queued.push_back(task);
+            }
+        }
+        admitted
+    }
+
+    /// Returns the task that takes the place of one that has ended.
+    fn finish(&mut self, task: Task) -> Option<Task> {
+        self.running.remove(&task);
+        let position = self.queued.iter().position(|other| task.is_same_kind(other))?;
+        let next = self.queued.remove(position)?;
+        self.running.insert(next);
+        Some(next)
+    }
 }
 
 /// Work that was found, and a number that changes when somebody makes progress with it.
@@ -84,16 +128,13 @@ impl Divided {
 struct Tasks {
     client: MetadataClient,
     placer: RangePlacer,
-    running: BTreeSet<Task>,
+    schedule: Schedule,
     futures: FuturesUnordered<BoxFuture<'static, Task>>,
 }
 
 impl Tasks {
+    /// Begins a task that the schedule has admitted.
     fn begin(&mut self, task: Task, range_move: Option<&RangeMove>) {
-        let is_same_kind = |other: &&Task| std::mem::discriminant(*other) == std::mem::discriminant(&task);
-        if self.running.iter().filter(is_same_kind).count() >= TASKS_MAX || !self.running.insert(task) {
-            return;
-        }
         let client = self.client.clone();
         let range_move = range_move.cloned();
         let placer = self.placer.clone();
@@ -116,7 +157,11 @@ impl Tasks {
         loop {
             tokio::select! {
                 biased;
-                Some(task) = self.futures.next() => drop(self.running.remove(&task)),
+                Some(task) = self.futures.next() => {
+                    if let Some(next) = self.schedule.finish(task) {
+                        self.begin(next, None);
+                    }
+                }
                 result = &mut wait => return result,
             }
         }
@@ -127,7 +172,7 @@ impl Tasks {
 pub(crate) async fn run(placer: RangePlacer) {
     let client = placer.parts.metadata.clone();
     let mut tasks =
-        Tasks { client: client.clone(), placer, running: BTreeSet::new(), futures: FuturesUnordered::new() };
+        Tasks { client: client.clone(), placer, schedule: Schedule::default(), futures: FuturesUnordered::new() };
     let mut divided = Divided::default();
     let mut idle = IdleGroups::default();
     let mut seen_index = None;
@@ -154,14 +199,17 @@ pub(crate) async fn run(placer: RangePlacer) {
         for (user, home, map) in &divided.maps {
             for range_move in map.moves.iter().filter(|each| client.leads(user.key_of(each.source))) {
                 let task = Task::Move { home: BucketSpace::for_user(*user, *home), epoch: range_move.epoch };
-                tasks.begin(task, Some(range_move));
+                if tasks.schedule.admit(task) {
+                    tasks.begin(task, Some(range_move));
+                }
             }
         }
         if checked_at.elapsed() >= INTERVAL {
             let found = tasks.run_until(client.find_waiting_work(&divided, &mut idle)).await;
             // Whoever has begun the work usually finishes it, so only work that has not advanced is taken over.
-            for (task, _) in found.intersection(&waiting) {
-                tasks.begin(*task, None);
+            let due = found.intersection(&waiting).map(|(task, _)| *task).collect();
+            for task in tasks.schedule.set_due(due) {
+                tasks.begin(task, None);
             }
             waiting = found;
             checked_at = tokio::time::Instant::now();
@@ -273,6 +321,37 @@ fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace]
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn deliveries(numbers: std::ops::Range<usize>) -> Vec<Task> {
+        numbers.map(|to| Task::Deliver { from: OwnerKey(1), to: OwnerKey(to as u64) }).collect()
+    }
+
+    #[test]
+    fn each_delivery_gets_its_turn_although_the_first_ones_are_due_again_and_again() {
+        let all = deliveries(0..3 * TASKS_MAX);
+        let mut schedule = Schedule::default();
+        let mut running = schedule.set_due(all.iter().copied().collect());
+        let mut begun = running.clone();
+        for _ in 0..2 {
+            running = running.into_iter().filter_map(|task| schedule.finish(task)).collect();
+            begun.extend(&running);
+            assert_eq!(schedule.set_due(all.iter().copied().collect()), []);
+        }
+        assert_eq!(begun, all);
+    }
+
+    #[test]
+    fn a_queued_task_waits_only_for_its_own_kind_and_only_while_it_is_due() {
+        let other = Task::ForgetAnswers(OwnerKey(1));
+        let all = deliveries(0..TASKS_MAX + 2);
+        let mut schedule = Schedule::default();
+        assert_eq!(schedule.set_due(all.iter().copied().chain([other]).collect()).last(), Some(&other));
+        assert_eq!(schedule.finish(other), None);
+        let last = all[TASKS_MAX + 1];
+        assert_eq!(schedule.set_due(BTreeSet::from([all[0], last])), []);
+        assert_eq!(schedule.finish(all[0]), Some(last));
+        assert_eq!(schedule.finish(all[1]), None);
+    }
 
     #[test]
     fn an_idle_group_is_read_again_after_an_entry_or_another_leader() {
