@@ -1,18 +1,19 @@
 //! The quota of a divided bucket: each write carries the bytes of the other ranges, as this node has last read them.
 //!
-//! Invariant: a reading is used only while the writes of this node since then cannot have reached the quota.
+//! Invariant: a write uses a reading that began before it arrived only if this node's writes since then cannot have reached
+//! the quota.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::client::MetadataClient;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::id::BucketId;
 use crate::metadata::bucket;
 use crate::metadata::key::BucketSpace;
@@ -32,7 +33,19 @@ pub(crate) struct QuotaReadings(Mutex<Readings>);
 struct Readings {
     homes: BTreeMap<BucketSpace, BucketSpace>,
     by_home: BTreeMap<BucketSpace, Reading>,
+    /// By the home, or by the range while its home is unknown.
+    queues: BTreeMap<BucketSpace, Arc<ReadingQueue>>,
 }
+
+/// The writes to one bucket that wait for a reading. One of them reads at a time, for all that have arrived before.
+#[derive(Default)]
+struct ReadingQueue {
+    readings_begun: AtomicU64,
+    /// The number and the result of the last reading. The lock is held during a reading.
+    last: tokio::sync::Mutex<Option<(u64, SharedResult)>>,
+}
+
+type SharedResult = std::result::Result<Option<Arc<Usage>>, Arc<Error>>;
 
 /// What the ranges of a divided bucket with a quota have answered.
 struct Usage {
@@ -41,23 +54,24 @@ struct Usage {
     bytes: BTreeMap<BucketId, u64>,
 }
 
+impl Usage {
+    fn sum_without(&self, range: BucketId) -> u64 {
+        self.bytes.iter().filter(|(id, _)| **id != range).map(|(_, bytes)| bytes).sum()
+    }
+}
+
 struct Reading {
     started_at: Instant,
     finished_at: Instant,
-    bytes: BTreeMap<BucketId, u64>,
+    usage: Arc<Usage>,
     /// What the quota leaves, minus the writes that this node has proposed since.
     bytes_left: u64,
-    /// Of the writes that find this reading too old, the first one reads again, and the others wait for that.
-    renewal: Arc<OnceCell<()>>,
+    expired_at: Option<Instant>,
 }
 
-impl Reading {
-    fn is_too_old(&self) -> bool {
-        self.started_at.elapsed() >= AGE_MAX
-    }
-
-    fn bytes_outside(&self, range: BucketId) -> u64 {
-        self.bytes.iter().filter(|(id, _)| **id != range).map(|(_, bytes)| bytes).sum()
+impl Readings {
+    fn of_bucket(&mut self, range: BucketSpace) -> Option<&mut Reading> {
+        self.by_home.get_mut(self.homes.get(&range)?)
     }
 }
 
@@ -71,91 +85,94 @@ impl QuotaReadings {
         self.0.lock().homes.get(&range).copied()
     }
 
-    /// Returns the bytes in the other ranges, from the last reading if that allows the write, and otherwise from `read`.
+    /// Returns the bytes in the other ranges, from the last reading if that allows the write, and otherwise from a call of
+    /// `read` that begins after this one.
     async fn bytes_outside<'a>(
         &self,
         range: BucketSpace,
         added_bytes: Option<u64>,
-        read: impl Fn() -> BoxFuture<'a, Result<Option<Usage>>>,
+        read: impl FnOnce() -> BoxFuture<'a, Result<Option<Usage>>>,
     ) -> Result<Option<u64>> {
         let arrived_at = Instant::now();
-        let read_and_store = || async {
-            let started_at = Instant::now();
-            read().await.map(|usage| self.store(range, added_bytes, started_at, usage))
-        };
-        let mut own_reading = None;
-        if let Some(renewal) = self.due_renewal(range) {
-            let renew = async { own_reading = Some(read_and_store().await) };
-            renewal.get_or_init(|| renew).await;
-        }
-        if let Some(bytes) = own_reading {
-            return bytes;
-        }
-        if let Some(bytes) = added_bytes.and_then(|added_bytes| self.take(range, added_bytes, arrived_at)) {
+        let from_last_reading = || self.take(range, added_bytes?, arrived_at);
+        if let Some(bytes) = from_last_reading() {
             return Ok(Some(bytes));
         }
-        read_and_store().await
-    }
-
-    fn due_renewal(&self, range: BucketSpace) -> Option<Arc<OnceCell<()>>> {
-        let readings = self.0.lock();
-        let reading = readings.by_home.get(readings.homes.get(&range)?)?;
-        reading.is_too_old().then(|| reading.renewal.clone())
-    }
-
-    /// Keeps a new reading, less the write that it was made for, and returns the bytes in the other ranges.
-    fn store(
-        &self,
-        range: BucketSpace,
-        added_bytes: Option<u64>,
-        started_at: Instant,
-        usage: Option<Usage>,
-    ) -> Option<u64> {
-        let Some(Usage { home, quota_bytes, bytes }) = usage else {
-            self.replace(range, None);
-            return None;
+        let queue = self.queue_of(range);
+        let begun_before = queue.readings_begun.load(Ordering::SeqCst);
+        let mut last = queue.last.lock().await;
+        if let Some(bytes) = from_last_reading() {
+            return Ok(Some(bytes));
+        }
+        let result = match &*last {
+            Some((number, result)) if *number > begun_before => result.clone(),
+            _ => {
+                let number = queue.readings_begun.fetch_add(1, Ordering::SeqCst) + 1;
+                let started_at = Instant::now();
+                let result = read().await.map(|usage| usage.map(Arc::new)).map_err(Arc::new);
+                if let Ok(usage) = &result {
+                    self.store(range, started_at, usage.clone());
+                }
+                *last = Some((number, result.clone()));
+                result
+            }
         };
-        let used = bytes.values().sum::<u64>().saturating_add(added_bytes.unwrap_or(u64::MAX));
-        let bytes_left = quota_bytes.saturating_sub(used);
-        let reading = Reading { started_at, finished_at: Instant::now(), bytes, bytes_left, renewal: Arc::default() };
-        let others = reading.bytes_outside(range.bucket);
-        self.replace(range, Some((home, reading)));
-        Some(others)
+        let usage = result.map_err(|error| Error::from_source(error.kind(), error))?;
+        self.charge(range, added_bytes.unwrap_or(u64::MAX));
+        Ok(usage.map(|usage| usage.sum_without(range.bucket)))
+    }
+
+    fn queue_of(&self, range: BucketSpace) -> Arc<ReadingQueue> {
+        let Readings { homes, queues, .. } = &mut *self.0.lock();
+        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        queues.entry(homes.get(&range).copied().unwrap_or(range)).or_default().clone()
     }
 
     /// A write may use a reading of any age if it has waited for it, because one of its own would take as long.
     fn take(&self, range: BucketSpace, added_bytes: u64, arrived_at: Instant) -> Option<u64> {
         let mut readings = self.0.lock();
-        let home = *readings.homes.get(&range)?;
-        let is_usable = |reading: &&mut Reading| !reading.is_too_old() || reading.finished_at > arrived_at;
-        let reading = readings.by_home.get_mut(&home).filter(is_usable)?;
+        let reading = readings.of_bucket(range)?;
+        if reading.started_at.elapsed() >= AGE_MAX && reading.finished_at <= arrived_at {
+            return None;
+        }
         reading.bytes_left = reading.bytes_left.checked_sub(added_bytes)?;
-        Some(reading.bytes_outside(range.bucket))
+        Some(reading.usage.sum_without(range.bucket))
     }
 
-    /// Makes the next write to the bucket of this range read all ranges again.
+    fn charge(&self, range: BucketSpace, added_bytes: u64) {
+        if let Some(reading) = self.0.lock().of_bucket(range) {
+            reading.bytes_left = reading.bytes_left.saturating_sub(added_bytes);
+        }
+    }
+
+    /// Makes the next write to the bucket of this range read all ranges again, even if a reading is in progress.
     pub(in crate::client) fn expire(&self, range: BucketSpace) {
-        let Readings { homes, by_home } = &mut *self.0.lock();
-        if let Some(reading) = homes.get(&range).and_then(|home| by_home.get_mut(home)) {
+        if let Some(reading) = self.0.lock().of_bucket(range) {
             reading.bytes_left = 0;
+            reading.expired_at = Some(Instant::now());
         }
     }
 
     /// Replaces the reading of the bucket that `range` belongs to, or removes it.
-    fn replace(&self, range: BucketSpace, new: Option<(BucketSpace, Reading)>) {
-        let mut readings = self.0.lock();
-        if readings.homes.len() > RANGES_MAX {
-            *readings = Readings::default();
+    fn store(&self, range: BucketSpace, started_at: Instant, usage: Option<Arc<Usage>>) {
+        let Readings { homes, by_home, .. } = &mut *self.0.lock();
+        if homes.len() > RANGES_MAX {
+            homes.clear();
+            by_home.clear();
         }
-        if let Some(home) = new.as_ref().map(|(home, _)| *home).or(readings.homes.get(&range).copied()) {
-            let ids = readings.by_home.remove(&home).map(|old| old.bytes).unwrap_or_default().into_keys();
-            for id in ids {
-                readings.homes.remove(&home.sibling(id));
+        let home = usage.as_ref().map(|usage| usage.home).or(homes.get(&range).copied());
+        let mut is_expired = false;
+        if let Some(old) = home.and_then(|home| by_home.remove(&home)) {
+            is_expired = old.expired_at > Some(started_at);
+            for id in old.usage.bytes.keys() {
+                homes.remove(&old.usage.home.sibling(*id));
             }
         }
-        if let Some((home, reading)) = new {
-            readings.homes.extend(reading.bytes.keys().map(|id| (home.sibling(*id), home)));
-            readings.by_home.insert(home, reading);
+        if let Some(usage) = usage {
+            homes.extend(usage.bytes.keys().map(|id| (usage.home.sibling(*id), usage.home)));
+            let bytes_left = if is_expired { 0 } else { usage.quota_bytes.saturating_sub(usage.bytes.values().sum()) };
+            let reading = Reading { started_at, finished_at: Instant::now(), usage, bytes_left, expired_at: None };
+            by_home.insert(reading.usage.home, reading);
         }
     }
 }
@@ -176,7 +193,8 @@ impl MetadataClient {
         })
     }
 
-    /// Like `other_ranges_bytes`, for a change that is addressed to a range of the same user as `range`.
+    /// Like `other_ranges_bytes`, but derives the added bytes from a change. The change must be addressed to a range of the
+    /// same user as `range`.
     pub(super) fn other_ranges_bytes_for<'a>(
         &'a self,
         range: BucketSpace,
@@ -230,14 +248,12 @@ impl MetadataClient {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
     use futures::FutureExt;
-    use futures::future::join_all;
-    use tokio::time::sleep;
+    use futures::future::{join, join_all, try_join};
+    use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::error::{Error, ErrorKind};
+    use crate::error::ErrorKind;
     use crate::id::UserId;
 
     const WRITERS: usize = 50;
@@ -252,8 +268,12 @@ mod tests {
     }
 
     impl SlowBucket {
+        fn home() -> BucketSpace {
+            BucketSpace::for_user(UserId::ROOT, BucketId(1))
+        }
+
         async fn write(&self, bytes: u64, is_available: bool) -> Result<Option<u64>> {
-            let home = BucketSpace::for_user(UserId::ROOT, BucketId(1));
+            let home = Self::home();
             let read = || {
                 self.reads.fetch_add(1, Ordering::Relaxed);
                 let answer = async move {
@@ -293,16 +313,50 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_write_that_may_reach_the_quota_has_its_own_reading() {
-        let (_, reads) = SlowBucket::write_at_once((QUOTA_BYTES - OTHER_BYTES) / 3, true).await;
-        assert_eq!(reads, WRITERS as u64 - 2, "the first reading leaves room for three writes");
+    async fn writes_that_may_reach_the_quota_share_a_reading_that_begins_after_their_arrival() {
+        let (answers, reads) = SlowBucket::write_at_once((QUOTA_BYTES - OTHER_BYTES) / 3, true).await;
+        assert_eq!(answers, [Some(OTHER_BYTES); WRITERS]);
+        assert_eq!(reads, 2, "the first reading had begun when the others arrived, and leaves room for three writes");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_may_reach_the_quota_uses_no_reading_that_began_before_its_arrival() {
+        let bucket = SlowBucket::default();
+        let write_after = async |delay: Duration| {
+            sleep(delay).await;
+            bucket.write(QUOTA_BYTES, true).await.unwrap();
+            bucket.reads.load(Ordering::Relaxed)
+        };
+        // Each write arrives during the reading of the one before.
+        let reads = join_all([0, 1, 3].map(|ages| write_after(AGE_MAX * ages))).await;
+        assert_eq!(reads, [1, 2, 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_is_not_confirmed_with_a_reading_that_began_before_it() {
+        let bucket = SlowBucket::default();
+        bucket.write(1, true).await.unwrap();
+        let confirm = async {
+            sleep(AGE_MAX).await;
+            bucket.readings.expire(SlowBucket::home());
+            bucket.write(1, true).await
+        };
+        try_join(bucket.write(1, true), confirm).await.unwrap();
+        assert_eq!(bucket.reads.into_inner(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn another_write_reads_if_the_reading_one_is_cancelled() {
+        let bucket = SlowBucket::default();
+        let (cancelled, answer) = join(timeout(AGE_MAX, bucket.write(1, true)), bucket.write(1, true)).await;
+        assert!(cancelled.is_err());
+        assert_eq!(answer.unwrap(), Some(OTHER_BYTES));
     }
 
     #[tokio::test(start_paused = true)]
     async fn no_write_uses_the_old_reading_if_a_new_one_fails() {
         let started_at = Instant::now();
-        let (answers, _) = SlowBucket::write_at_once(1, false).await;
-        assert_eq!(answers, []);
+        assert_eq!(SlowBucket::write_at_once(1, false).await, (Vec::new(), 2));
         assert!(started_at.elapsed() < 8 * AGE_MAX, "the writes have tried one after the other");
     }
 }
