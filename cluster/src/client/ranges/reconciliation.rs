@@ -214,9 +214,13 @@ impl MetadataClient {
             }
         }
         // A delivery may have given a key its first record.
+        let mut links = BTreeMap::new();
         for owner in self.remaining_keys(user).await? {
-            for (peer, _) in self.remaining_links(owner).await? {
-                self.skip_lost_numbers(peer, owner).await?;
+            links.extend(self.remaining_links(owner).await?.into_iter().map(|(peer, link)| ((owner, peer), link)));
+        }
+        for (&(to, from), link) in &links {
+            if link.received > links.get(&(from, to)).map_or(0, |at_sender| at_sender.sent) {
+                self.skip_lost_numbers(from, to).await?;
             }
         }
         Ok(())

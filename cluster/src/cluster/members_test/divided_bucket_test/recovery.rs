@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use onggi_types::format::Level;
+use onggi_types::format::{Level, Record};
 
 use super::{FIRST, Nodes, SMALL, TestBucket, large, stop_all};
 use crate::client::Route;
 use crate::id::{BucketId, GroupId, UserId};
+use crate::metadata::bucket_range::message::{Message, MessageRecord};
 use crate::metadata::bucket_range::recovery::RecoveryState;
-use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove};
+use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove, query};
 use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
@@ -150,4 +151,25 @@ async fn a_disk_that_has_missed_the_raise_of_the_level_records_the_loss_too() {
     let group = GroupId(1);
     recover_at(&mut nodes, group, OwnerChange::KEY_RANGES_LEVEL).await;
     assert!(nodes.on(FIRST).metadata().recovery_state(group).await.unwrap().round > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sender_that_has_lost_messages_continues_after_the_numbers_that_were_received() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let from = bucket.home.owner;
+    let to = bucket.split("m").await.owner;
+    let metadata = bucket.cluster.metadata();
+    let messages = vec![MessageRecord { clock: 0, message: Message::Loans(Vec::new()) }.to_bytes()];
+    let deliver = RangeChange::Deliver { from, first: 100, messages, are_abandoned: false };
+    assert_eq!(metadata.commit_range(to, deliver).await.unwrap(), Outcome::Delivered { through: 100 });
+
+    metadata.request_reconciliation().await.unwrap();
+    until("the sender skips the numbers", async || {
+        let link = metadata.read(Route::Owner(from), move |view| query::link(view, from, to)).await.unwrap();
+        link.sent >= 100
+    })
+    .await;
+    drop((bucket, metadata));
+    stop_all(nodes).await;
 }
