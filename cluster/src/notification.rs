@@ -46,6 +46,8 @@ const SENDS_PER_PAGE_MAX: usize = 16;
 /// Number of events that this node sends to one target at the same time, for all owners. A target that does not answer
 /// must not use up the connections that others need.
 const SENDS_PER_TARGET_MAX: usize = 64;
+/// Number of pages that this node holds in memory for one target. Even with one key in each, they use all its sends.
+const PAGES_PER_TARGET_MAX: usize = SENDS_PER_TARGET_MAX;
 /// Pause after a page that was not accepted completely. It doubles while nothing is accepted.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
@@ -114,7 +116,8 @@ pub struct NotificationSender {
 
 /// State of a target on this node, for all owners.
 struct TargetState {
-    permits: Semaphore,
+    sends: Semaphore,
+    pages: Semaphore,
     /// The current pause of the target, if any.
     pause: Mutex<Option<TargetPause>>,
     /// The mean size of the events in the last page.
@@ -301,6 +304,8 @@ impl NotificationSender {
 
     /// Sends the next page of a pass. Returns `None` at the end of the queue.
     async fn send_page(&self, (user, target, owner): &EventQueueId, pass: &mut Pass) -> Result<Option<PageResult>> {
+        let state = self.target_state(target);
+        let _permit = state.pages.acquire().await;
         let user = *user;
         let owner = *owner;
         let name = target.clone();
@@ -310,7 +315,6 @@ impl NotificationSender {
         if rows.is_empty() {
             return Ok(None);
         }
-        let state = self.target_state(target);
         let bytes: usize = rows.iter().map(|(_, record)| record.to_bytes().len()).sum();
         state.event_bytes.store((bytes / rows.len()) as u64, Ordering::Relaxed);
         let mut events: Vec<Event> = rows.into_iter().map(|(clock, record)| Event { user, clock, record }).collect();
@@ -358,7 +362,7 @@ impl NotificationSender {
         let in_order = keys.into_values().map(async |events| {
             let mut clocks = Vec::new();
             for event in events {
-                let _permit = state.permits.acquire().await;
+                let _permit = state.sends.acquire().await;
                 if let Some(problem) = state.pause_reason(&target) {
                     return PageResult { clocks, problem, is_unavailable: true };
                 }
@@ -411,7 +415,8 @@ impl NotificationSender {
     fn target_state(&self, target: &str) -> Arc<TargetState> {
         let new = || {
             Arc::new(TargetState {
-                permits: Semaphore::new(SENDS_PER_TARGET_MAX),
+                sends: Semaphore::new(SENDS_PER_TARGET_MAX),
+                pages: Semaphore::new(PAGES_PER_TARGET_MAX),
                 pause: Mutex::default(),
                 event_bytes: AtomicU64::new(0),
                 discarded: AtomicU64::new(0),

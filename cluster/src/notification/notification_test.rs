@@ -251,6 +251,32 @@ fn events_of(user: UserId) -> Vec<Event> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_further_page_is_read_while_an_unresponsive_target_holds_many() {
+    let engine = TestEngine::new();
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
+    let receivers = Arc::new(Receivers::default());
+    receivers.mute_targets.lock().insert("left".to_owned());
+    put(&cluster, bucket, &["left/1"]).await;
+    let sender = NotificationSender::new(cluster.metadata(), receivers.clone());
+    let send_page = |target: &str, user: UserId| {
+        let sender = sender.clone();
+        let queue = (user, target.to_owned(), user.owner_key());
+        tokio::spawn(async move { sender.send_page(&queue, &mut Pass::default()).await.expect("reads").is_some() })
+    };
+    let held: Vec<_> = (0..PAGES_PER_TARGET_MAX).map(|_| send_page("left", UserId::ROOT)).collect();
+    until("all pages are held", async || receivers.called.load(Ordering::Relaxed) == PAGES_PER_TARGET_MAX).await;
+
+    // The queues of this user are empty, so their tasks end as soon as they have read.
+    let waiting = send_page("left", UserId(2));
+    for _ in 0..20 {
+        assert!(!send_page("right", UserId(2)).await.expect("ends"));
+    }
+    assert!(!waiting.is_finished());
+    held[0].abort();
+    assert!(!waiting.await.expect("ends"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_kill_loses_no_event_and_a_removed_target_keeps_none() {
     let engine = TestEngine::new();
     let (cluster, bucket) = cluster_with_notifications(&engine).await;
