@@ -2,13 +2,15 @@
 //!
 //! Invariant: no range serves a request once the home is gone, and the map outlasts all ranges.
 
+use futures::future::try_join_all;
+
 use crate::client::proposer::Attempts;
 use crate::client::ranges::{busy_error, unexpected};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::BucketId;
 use crate::metadata::bucket::{self, Counters};
-use crate::metadata::bucket_range::map::{MapChange, RANGES_MAX};
+use crate::metadata::bucket_range::map::{MOVES_MAX, MapChange, RANGES_MAX, RangeMapRecord};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
@@ -20,6 +22,26 @@ fn has_versions(counters: &Counters) -> bool {
     counters.versions > 0 || counters.delete_markers > 0
 }
 
+#[derive(Clone, Copy)]
+struct Merge {
+    source: BucketId,
+    edge: Edge,
+    target: BucketId,
+}
+
+/// Returns merges towards the home that can run at once, because no two of them share a range. The home is the target of
+/// one of them, so no other range needs free space for the deletion to advance.
+fn next_merges(map: &RangeMapRecord, home: BucketId) -> Vec<Merge> {
+    let ids: Vec<BucketId> = map.ranges.iter().map(|range| range.id).collect();
+    let position = map.position(home).unwrap_or(0);
+    let (below, above) = ids.split_at(if position + 1 == ids.len() { ids.len() } else { position });
+    let (pairs_above, _) = above.as_chunks::<2>();
+    let (_, pairs_below) = below.as_rchunks::<2>();
+    let downwards = pairs_above.iter().map(|&[target, source]| Merge { source, edge: Edge::Lower, target });
+    let upwards = pairs_below.iter().rev().map(|&[source, target]| Merge { source, edge: Edge::Upper, target });
+    downwards.chain(upwards).take(MOVES_MAX).collect()
+}
+
 impl MetadataClient {
     /// Merges all ranges into the home, so that the bucket can be deleted. Refused if a range has a version.
     pub(in crate::client) async fn merge_empty_ranges(&self, home: BucketSpace) -> Result<Result<(), Refusal>> {
@@ -29,6 +51,7 @@ impl MetadataClient {
             return Ok(Err(Refusal::BucketNotEmpty));
         }
         let mut attempts = Attempts::new();
+        let mut ranges_before = usize::MAX;
         for _ in 0..2 * RANGES_MAX {
             let Some(map) = self.range_map(home).await? else { return Ok(Ok(())) };
             for range_move in &map.moves {
@@ -37,32 +60,50 @@ impl MetadataClient {
                 }
                 self.run_move(home, range_move).await?;
             }
-            let position = map.position(home.bucket).unwrap_or(0);
-            let above = map.neighbour(position, Edge::Upper).map(|source| (source, Edge::Lower));
-            let below = map.neighbour(position, Edge::Lower).map(|source| (source, Edge::Upper));
-            let (source, edge) = match above.or(below) {
-                _ if self.bucket_record(home).await?.is_none() => return Ok(Err(Refusal::NoSuchBucket)),
-                _ if !map.moves.is_empty() => continue,
-                Some((source, edge)) => (home.sibling(source), edge),
-                None => return Ok(Ok(())),
-            };
-            let read = move |view: &dyn MetadataView| bucket::query::counters(view, source.owner, source.bucket);
-            if has_versions(&self.read(Route::Owner(source.owner), read).await?) {
-                return Ok(Err(Refusal::BucketNotEmpty));
+            if self.bucket_record(home).await?.is_none() {
+                return Ok(Err(Refusal::NoSuchBucket));
             }
-            if let Ok(range_move) = self.begin_move(source, edge, Goal::All).await? {
-                self.run_move(home, &range_move).await?;
-                // A merge ends early at a name with too many events or parts, and would do so again.
-                if self.bucket_record(source).await?.is_none() {
-                    attempts = Attempts::new();
-                    continue;
-                }
+            if !map.moves.is_empty() {
+                continue;
             }
-            if !attempts.next(true).await {
+            // A merge ends early at a name with too many events or parts, and would do so again.
+            if map.ranges.len() < ranges_before {
+                attempts = Attempts::new();
+            } else if !attempts.next(true).await {
                 break;
+            }
+            ranges_before = map.ranges.len();
+            let mut merges = Vec::new();
+            for merge in next_merges(&map, home.bucket) {
+                merges.push(self.try_to_merge(home, merge));
+            }
+            if merges.is_empty() {
+                return Ok(Ok(()));
+            }
+            if let Some(refusal) = try_join_all(merges).await?.into_iter().find_map(Result::err) {
+                return Ok(Err(refusal));
             }
         }
         Err(busy_error())
+    }
+
+    /// Refused if the source has a version. It does nothing if a range is busy, or the target is full and not the home.
+    async fn try_to_merge(&self, home: BucketSpace, merge: Merge) -> Result<Result<(), Refusal>> {
+        let source = home.sibling(merge.source);
+        let read = move |view: &dyn MetadataView| bucket::query::counters(view, source.owner, source.bucket);
+        if has_versions(&self.read(Route::Owner(source.owner), read).await?) {
+            return Ok(Err(Refusal::BucketNotEmpty));
+        }
+        // The move would wait a minute for a full target.
+        if merge.target != home.bucket
+            && let Err(error) = self.commit_range(home.sibling(merge.target).owner, RangeChange::CheckSpace).await
+        {
+            return if error.kind() == ErrorKind::Full { Ok(Ok(())) } else { Err(error) };
+        }
+        if let Ok(range_move) = self.begin_move(source, merge.edge, Goal::All).await? {
+            self.run_move(home, &range_move).await?;
+        }
+        Ok(Ok(()))
     }
 
     /// Drops the bucket with its contents. Returns `Done` or the refusal. The caller has marked the home as dropped.
@@ -128,5 +169,32 @@ impl MetadataClient {
         }
         self.commit_unrouted(Change::System(SystemChange::MarkDropped { user: home.user(), bucket })).await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::next_merges;
+    use crate::id::BucketId;
+    use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
+
+    /// Returns the sources and targets of the next merges among the ranges from 1 to `count`.
+    fn merges(count: u64, home: u64) -> Vec<(u64, u64)> {
+        let range = |id: u64| MappedRange { from: format!("{id:02}"), id: BucketId(id), epoch: 0 };
+        let map = RangeMapRecord { epoch: 0, ranges: (1..=count).map(range).collect(), moves: Vec::new() };
+        let merges = next_merges(&map, BucketId(home));
+        for merge in &merges {
+            assert_eq!(map.neighbour(map.position(merge.source).unwrap(), merge.edge), Some(merge.target));
+        }
+        merges.iter().map(|merge| (merge.source.0, merge.target.0)).collect()
+    }
+
+    #[test]
+    fn as_many_pairs_as_a_map_admits_are_merged_at_once_and_one_of_them_into_the_home() {
+        assert!(merges(1, 1).is_empty());
+        assert_eq!(merges(3, 1), [(2, 1)]);
+        assert_eq!(merges(3, 2), [(3, 2)]);
+        assert_eq!(merges(5, 5), [(4, 5), (2, 3)]);
+        assert_eq!(merges(12, 8), [(9, 8), (11, 10), (6, 7), (4, 5)]);
     }
 }

@@ -91,6 +91,23 @@ async fn a_divided_bucket_is_deleted_only_if_all_its_ranges_are_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_empty_bucket_with_many_ranges_on_both_sides_of_its_home_is_deleted() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let mut ranges = Vec::new();
+    for boundary in ["b", "c", "d"] {
+        let finished = bucket.move_names(bucket.home, Edge::Lower, Goal::Boundary(boundary.to_owned())).await;
+        ranges.push(bucket.home.sibling(finished.target));
+    }
+    for boundary in ["m", "n", "o", "p", "q", "r", "s"] {
+        ranges.push(bucket.split(boundary).await);
+    }
+    assert_eq!(bucket.delete_bucket().await, Outcome::Done);
+    bucket.until_removed(&ranges).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_bucket_frees_the_own_and_the_borrowed_chunks_of_its_ranges() {
     let nodes = Nodes::bootstrap().await;
     for is_spread in [false, true] {
