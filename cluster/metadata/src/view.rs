@@ -135,6 +135,28 @@ impl<'a> Cursor<'a> {
         Self { view, rest: range, buffered: VecDeque::new(), first_batch_size: records, next_batch_size: records }
     }
 
+    /// Reads the next `count` records into one batch. If `folder_of` returns a prefix for a key, the further keys with that
+    /// prefix are left out.
+    pub(crate) fn read_folded(
+        &mut self,
+        count: usize,
+        folder_of: impl Fn(&[u8]) -> Result<Option<Vec<u8>>>,
+    ) -> Result<()> {
+        let mut batch = VecDeque::new();
+        while batch.len() < count
+            && self.peek()?.is_some()
+            && let Some((key, value)) = self.buffered.pop_front()
+        {
+            if let Some(prefix) = folder_of(&key)? {
+                self.skip_prefix(prefix);
+            }
+            batch.push_back((key, value));
+        }
+        batch.append(&mut self.buffered);
+        self.buffered = batch;
+        Ok(())
+    }
+
     /// Returns the key that lies `records` after the next one, if it is in the same batch.
     pub(crate) fn key_ahead(&mut self, records: usize) -> Result<Option<&[u8]>> {
         self.peek()?;

@@ -80,15 +80,22 @@ fn give_up(bed: &mut Bed, edge: Edge, boundary: &str) {
     }
 }
 
-fn all_versions(bed: &Bed) -> Vec<ListedVersion> {
-    let mut list = ListVersions { limit: PAGE, ..ListVersions::default() };
+/// Returns the versions and the common prefixes of all pages.
+fn list_all(bed: &Bed, delimiter: Option<&str>) -> (Vec<ListedVersion>, Vec<String>) {
+    let mut list = ListVersions { delimiter: delimiter.map(str::to_owned), limit: PAGE, ..ListVersions::default() };
     let mut versions = Vec::new();
+    let mut common_prefixes = Vec::new();
     loop {
         let page = list_versions(&bed.disk, home().owner, home().bucket, &list).unwrap();
         versions.extend(page.versions);
-        let Some(next) = page.next else { return versions };
+        common_prefixes.extend(page.common_prefixes);
+        let Some(next) = page.next else { return (versions, common_prefixes) };
         list.after = Some(next);
     }
+}
+
+fn all_versions(bed: &Bed) -> Vec<ListedVersion> {
+    list_all(bed, None).0
 }
 
 #[test]
@@ -123,18 +130,20 @@ fn a_listing_does_not_scan_the_names_that_its_range_has_given_up() {
 #[test]
 fn the_pages_of_deleted_keys_do_not_each_scan_all_their_objects() {
     let delete_all = |bed: &mut Bed| {
-        for name in names(bed, "a") {
+        for name in names(bed, "a").into_iter().map(|name| name + "+file") {
             put(bed, &name);
             delete(bed, &name, VersionSelector::Latest);
         }
     };
     assert_growth(LINEAR, delete_all, |bed| assert_eq!(all_versions(bed).len(), 2 * bed.size));
+    assert_growth(LINEAR, delete_all, |bed| assert_eq!(list_all(bed, Some("-")).0.len(), 2 * bed.size));
+    assert_growth(LINEAR, delete_all, |bed| assert_eq!(list_all(bed, Some("+")).1.len(), bed.size));
 }
 
 #[test]
 fn the_pages_of_objects_do_not_each_scan_all_their_removed_versions() {
     let remove_old_versions = |bed: &mut Bed| {
-        for name in names(bed, "a") {
+        for name in names(bed, "a").into_iter().map(|name| name + "+file") {
             put(bed, &name);
             put(bed, &name);
         }
@@ -143,6 +152,8 @@ fn the_pages_of_objects_do_not_each_scan_all_their_removed_versions() {
         }
     };
     assert_growth(LINEAR, remove_old_versions, |bed| assert_eq!(all_versions(bed).len(), bed.size));
+    assert_growth(LINEAR, remove_old_versions, |bed| assert_eq!(list_all(bed, Some("-")).0.len(), bed.size));
+    assert_growth(LINEAR, remove_old_versions, |bed| assert_eq!(list_all(bed, Some("+")).1.len(), bed.size));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Queries of objects: one version of a key, and the pages of listings.
 //! Cost: a page without a delimiter scans each table once, for its own length. With a delimiter, it reads ahead up to
-//! four times its length, and seeks once for each common prefix.
+//! four times its length, and seeks once in each table for each common prefix.
 
 use std::ops::ControlFlow;
 
@@ -12,7 +12,7 @@ use crate::key::{self, BucketKey, BucketSpace, Key};
 use crate::limits::PAGE_PATH_BYTES;
 use crate::object::VersionRecord;
 use crate::object::command::VersionSelector;
-use crate::view::{Cursor, KeyRange, MetadataView, record};
+use crate::view::{Cursor, KeyRange, MetadataView, first_keys, record};
 
 // Versions of one key: the latest, the null one, or a named one.
 
@@ -246,12 +246,13 @@ pub fn list_versions(
             Some(_) => record::<VersionRecord>(view, &space.object(&after.key))?,
             None => None,
         };
-        is_after_deleted_key = after.version.is_some() && object.is_none();
+        is_after_deleted_key = match fold.common_prefix(&after.key) {
+            Some(listed) => first_keys(view, &space.objects(listed), 1)?.is_empty(),
+            None => after.version.is_some() && object.is_none(),
+        };
         skip_listed(space, &fold, after, object.as_ref(), &mut objects, &mut others);
     }
-    if !fold.has_delimiter() {
-        end_at_page(space, list.limit, is_after_deleted_key, &mut objects, &mut others)?;
-    }
+    end_at_page(space, &fold, list.limit, is_after_deleted_key, &mut objects, &mut others)?;
 
     let mut page = VersionPage::default();
     let mut last = None;
@@ -320,17 +321,30 @@ fn skip_listed(
 /// were deleted, and `version` where all old versions have expired.
 fn end_at_page(
     space: BucketSpace,
+    fold: &DelimiterFold<'_>,
     limit: usize,
     is_after_deleted_key: bool,
     objects: &mut Cursor<'_>,
     others: &mut Cursor<'_>,
 ) -> Result<()> {
+    // One item more shows whether another page follows.
+    let items = limit.saturating_add(1);
     if is_after_deleted_key {
+        if fold.has_delimiter() {
+            let folder = |common: &str| space.versions(common).from;
+            others.read_folded(items, |row| Ok(fold.common_prefix(&version_key(row)?).map(folder)))?;
+        }
         if let Some(last) = others.key_ahead(limit)? {
             objects.end_at(space.object(&format!("{}\0", version_key(last)?)));
         }
-    } else if let Some(last) = objects.key_ahead(limit)? {
-        others.end_at(space.versions_of(&object_key(last)?).from);
+    } else {
+        if fold.has_delimiter() {
+            let folder = |common: &str| space.object(common);
+            objects.read_folded(items, |row| Ok(fold.common_prefix(&object_key(row)?).map(folder)))?;
+        }
+        if let Some(last) = objects.key_ahead(limit)? {
+            others.end_at(space.versions_of(&object_key(last)?).from);
+        }
     }
     Ok(())
 }
