@@ -4,7 +4,7 @@
 //! Invariant: the records come from the view that is opened, so a wrong guess costs further calls, and changes no answer.
 
 use std::cell::{Cell, RefCell};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
@@ -12,8 +12,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey};
 use crate::metadata::field::Field;
 use crate::metadata::key::{BucketSpace, OwnerSpace};
+use crate::metadata::object::command::VersionSelector;
 use crate::metadata::view::{MetadataView, Visit};
-use crate::metadata::{bucket, bucket_range};
+use crate::metadata::{bucket, bucket_range, object};
 
 /// A larger record, such as many lifecycle rules, is only sent if the query asks for it.
 const RECORD_BYTES_MAX: usize = 8 << 10;
@@ -42,6 +43,16 @@ pub(super) type LazyPrefetch<'a> = Option<&'a (dyn Fn() -> Prefetch + Sync)>;
 pub struct Prefetched {
     /// Keys with their values. A key without a value has no record.
     rows: Vec<(Vec<u8>, Option<Bytes>)>,
+    scans: Vec<ScanStart>,
+}
+
+/// The beginning of an ascending scan.
+#[derive(Clone, Debug, PartialEq, Field)]
+struct ScanStart {
+    from: Vec<u8>,
+    to: Vec<u8>,
+    /// The first key with its value, or `None` if the range is empty.
+    first: Option<(Vec<u8>, Bytes)>,
 }
 
 impl Prefetch {
@@ -52,7 +63,7 @@ impl Prefetch {
         recorder.recorded.into_inner()
     }
 
-    /// Reads what most PUTs need, and what a GET or HEAD of a current object needs.
+    /// Reads what most PUTs need, and what a GET or HEAD needs to find the latest version, or that there is none.
     fn look_up(&self, view: &dyn MetadataView) -> Result<()> {
         let record = match &self.bucket {
             BucketSelector::Id(id) => bucket::query::bucket_by_id(view, self.owner, *id)?,
@@ -71,7 +82,8 @@ impl Prefetch {
         if record.has_lifecycle {
             view.get(&space.lifecycle())?;
         }
-        view.get(&space.object(&self.name)).map(drop)
+        object::query::version(view, self.owner, record.id, &self.name, VersionSelector::Latest)?;
+        Ok(())
     }
 }
 
@@ -83,7 +95,7 @@ impl Prefetched {
 
     /// Runs `query` without blocking. Returns `None` if it needs any other record.
     pub(super) fn try_query<T>(&self, query: impl FnOnce(&dyn MetadataView) -> Result<T>) -> Option<Result<T>> {
-        if self.rows.is_empty() {
+        if self.rows.is_empty() && self.scans.is_empty() {
             return None;
         }
         let view = PrefetchedView { prefetched: self, has_missed: Cell::new(false) };
@@ -92,7 +104,7 @@ impl Prefetched {
     }
 }
 
-/// Records the results of `get`.
+/// Records the results of `get`, and the beginning of each `scan`.
 struct Recorder<'a> {
     view: &'a dyn MetadataView,
     recorded: RefCell<Prefetched>,
@@ -108,7 +120,16 @@ impl MetadataView for Recorder<'_> {
     }
 
     fn scan(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
-        self.view.scan(range, visit)
+        let mut first = None;
+        self.view.scan(range.clone(), &mut |key, value| {
+            first.get_or_insert_with(|| (key.to_vec(), Bytes::copy_from_slice(value)));
+            visit(key, value)
+        })?;
+        if first.as_ref().is_none_or(|(_, value)| value.len() <= RECORD_BYTES_MAX) {
+            let start = ScanStart { from: range.start.to_vec(), to: range.end.to_vec(), first };
+            self.recorded.borrow_mut().scans.push(start);
+        }
+        Ok(())
     }
 
     fn scan_reverse(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
@@ -133,8 +154,13 @@ impl MetadataView for PrefetchedView<'_> {
         self.prefetched.get(key).ok_or_else(|| self.miss())
     }
 
-    fn scan(&self, _: Range<&[u8]>, _: Visit<'_>) -> Result<()> {
-        Err(self.miss())
+    fn scan(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        let start = self.prefetched.scans.iter().find(|start| start.from == range.start && start.to == range.end);
+        let Some((key, value)) = &start.ok_or_else(|| self.miss())?.first else { return Ok(()) };
+        match visit(key, value) {
+            ControlFlow::Break(()) => Ok(()),
+            ControlFlow::Continue(()) => Err(self.miss()),
+        }
     }
 
     fn scan_reverse(&self, _: Range<&[u8]>, _: Visit<'_>) -> Result<()> {
@@ -144,15 +170,43 @@ impl MetadataView for PrefetchedView<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::ops::ControlFlow;
+    use super::*;
+    use crate::metadata::view::MemoryView;
 
-    use bytes::Bytes;
+    /// Returns at most `limit` keys from `from` up to `to`.
+    fn keys(view: &dyn MetadataView, from: &str, to: &str, limit: usize) -> Result<String> {
+        let mut keys = String::new();
+        view.scan(from.as_bytes()..to.as_bytes(), &mut |key, _| {
+            keys.push(key[0].into());
+            if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        Ok(keys)
+    }
 
-    use super::Prefetched;
+    #[test]
+    fn a_scan_is_answered_only_for_the_same_range_and_as_far_as_it_was_prefetched() {
+        let mut view = MemoryView::default();
+        view.put(b"b".to_vec(), Bytes::new());
+        view.put(b"c".to_vec(), Bytes::new());
+        view.put(b"x".to_vec(), vec![1; RECORD_BYTES_MAX + 1].into());
+        let recorder = Recorder { view: &view, recorded: RefCell::default() };
+        for (from, to) in [("a", "d"), ("m", "n"), ("w", "y")] {
+            keys(&recorder, from, to, 1).unwrap();
+        }
+        let prefetched = recorder.recorded.into_inner();
+        let answer = |from, to, limit| prefetched.try_query(|view| keys(view, from, to, limit)).map(Result::unwrap);
+        assert_eq!(answer("a", "d", 1).as_deref(), Some("b"));
+        assert_eq!(answer("m", "n", 2).as_deref(), Some(""));
+        assert_eq!(answer("a", "d", 2), None);
+        assert_eq!(answer("m", "z", 1), None);
+        assert_eq!(answer("a", "n", 1), None);
+        assert_eq!(answer("w", "y", 1), None, "the record is too large");
+    }
 
     #[test]
     fn a_query_that_needs_another_record_has_no_answer_even_if_it_ignores_the_error() {
-        let prefetched = Prefetched { rows: vec![(b"a".to_vec(), Some(Bytes::from("x"))), (b"b".to_vec(), None)] };
+        let rows = vec![(b"a".to_vec(), Some(Bytes::from("x"))), (b"b".to_vec(), None)];
+        let prefetched = Prefetched { rows, scans: Vec::new() };
         let get = |key: &[u8]| prefetched.try_query(|view| Ok(view.get(key).unwrap_or(None))).map(Result::unwrap);
         assert_eq!(get(b"a"), Some(Some(Bytes::from("x"))));
         assert_eq!(get(b"b"), Some(None));

@@ -164,7 +164,7 @@ mod tests {
     fn an_opened_view_names_the_leader_only_when_all_releases_can_read_that() {
         let answer = OpenViewAnswer { view: 7, leader: Some(NodeId(2)), prefetched: Prefetched::default() };
         assert_eq!(answer.to_bytes_at(Level(3))[..], [1, 7]);
-        assert_eq!(answer.to_bytes_at(Level(4))[..], [2, 7, 1, 2, 0]);
+        assert_eq!(answer.to_bytes_at(Level(4))[..], [2, 7, 1, 2, 0, 0]);
     }
 
     #[test]

@@ -158,12 +158,12 @@ async fn the_lookup_of_an_object_takes_one_call_and_leaves_no_view_open() {
     const MANY_LOOKUPS: u64 = 7000;
     let mut nodes = four_nodes().await;
     let space = numbered_objects(&nodes, 2).await;
-    // Looks up the name "0", with a query that may read another name instead.
-    let exists = async |node: NodeId, bucket: BucketRef, read: &'static str| {
+    // Looks up a name, with a query that may read another name instead.
+    let exists = async |node: NodeId, bucket: BucketRef, name: &str, read: &'static str| {
         let query = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
             version(view, owner, range.id, read, VersionSelector::Latest)
         };
-        nodes.on(node).metadata().read_name(bucket, "0".to_owned(), query).await.unwrap().unwrap().found.is_some()
+        nodes.on(node).metadata().read_name(bucket, name.to_owned(), query).await.unwrap().unwrap().found.is_some()
     };
     let mut reader = FIRST;
     for bucket in [space.into(), BucketRef::Name { owner: space.owner, name: BUCKET.to_owned() }] {
@@ -172,16 +172,17 @@ async fn the_lookup_of_an_object_takes_one_call_and_leaves_no_view_open() {
             reader = outsider;
             let before = calls_by(&nodes, reader, METHODS);
             for _ in 0..3 {
-                assert!(exists(reader, bucket.clone(), "0").await);
+                assert!(exists(reader, bucket.clone(), "0", "0").await);
+                assert!(!exists(reader, bucket.clone(), "missing", "missing").await);
             }
-            calls_by(&nodes, reader, METHODS) == before + 3
+            calls_by(&nodes, reader, METHODS) == before + 6
         })
         .await;
     }
-    assert!(exists(reader, space.into(), "1").await, "a record that was not prefetched");
-    assert!(!exists(reader, space.into(), "2").await);
+    assert!(exists(reader, space.into(), "0", "1").await, "a record that was not prefetched");
+    assert!(!exists(reader, space.into(), "0", "2").await);
     let before = calls_by(&nodes, reader, &[Method::VIEW_OPEN]);
-    let lookups = stream::iter(0..MANY_LOOKUPS).map(|_| exists(reader, space.into(), "0"));
+    let lookups = stream::iter(0..MANY_LOOKUPS).map(|_| exists(reader, space.into(), "0", "0"));
     assert!(lookups.buffer_unordered(8).all(ready).await);
     // The node's jobs and the changes of leaders add a few calls.
     let calls = calls_by(&nodes, reader, &[Method::VIEW_OPEN]) - before;
