@@ -1,8 +1,9 @@
 //! Reads in a bucket that may be divided into key ranges (docs/internals/key-ranges.md): finds the range that holds a
-//! name, or reads all ranges. The submodules route commits, join listings, and drive moves and messages.
+//! name. The submodules read all ranges, route commits, join listings, and drive moves and messages.
 //!
 //! Invariant: a map only says where to ask. A query runs in the same state in which its range holds the name.
 
+mod all;
 mod commit;
 mod courier;
 mod detour;
@@ -19,17 +20,15 @@ mod routes;
 mod settings;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::client::prefetch::{BucketSelector, Prefetch};
 use crate::client::proposer::Attempts;
 use crate::client::reader::{self, Answer};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, OwnerKey};
+use crate::id::OwnerKey;
 use crate::metadata::bucket::{self, BucketRecord};
 use crate::metadata::bucket_range::map::RangeMapRecord;
 use crate::metadata::bucket_range::{BucketRange, NameRange, RangeChange, query};
@@ -39,6 +38,7 @@ use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
 
+pub use all::AllRanges;
 pub(crate) use courier::Interest;
 pub(super) use map_cache::MapCache;
 pub(super) use quota::QuotaReadings;
@@ -50,9 +50,6 @@ use routes::{Bounds, RangeRoute};
 const RANGES_AT_ONCE: usize = 16;
 /// How many new maps a request follows before it begins to pause.
 const NEW_MAPS_MAX: u32 = 3;
-/// How often, and with which pause, all ranges are read again because names were on their way.
-const WHOLE_READS_MAX: u32 = 8;
-const WHOLE_READ_PAUSE: Duration = Duration::from_millis(15);
 
 /// Names a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,15 +96,6 @@ impl<T> InRange<T> {
     pub fn names(&self) -> Option<NameRange> {
         self.bucket.range.as_ref().map_or(Some(NameRange::ALL), |range| range.names.clone())
     }
-}
-
-/// The results of a query in all ranges of a bucket.
-#[derive(Clone, Debug)]
-pub struct AllRanges<T> {
-    /// The home comes first.
-    pub ranges: Vec<InRange<T>>,
-    /// Whether the ranges held each name exactly once. If not, a few names were missed, or seen twice, as they moved.
-    pub is_whole: bool,
 }
 
 type RangeQuery = Box<dyn Fn(&dyn MetadataView, OwnerKey, BucketRecord) -> Result<Answer> + Send + Sync>;
@@ -324,84 +312,6 @@ impl MetadataClient {
     /// Returns the current map of a bucket, or `None` if it was never divided.
     pub async fn range_map(&self, home: BucketSpace) -> Result<Option<RangeMapRecord>> {
         self.read(Route::System, move |view| query::map(view, home.user(), home.bucket)).await
-    }
-
-    /// Runs `query` in every range of a bucket, given the bucket or any of its ranges. The ranges are not read at one
-    /// instant. Returns `None` if there is no such bucket.
-    pub async fn read_ranges<T, Q>(&self, bucket: BucketSpace, query: Q) -> Result<Option<AllRanges<T>>>
-    where
-        T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<T> + Send + Sync + 'static,
-    {
-        let query: RangeQuery = Box::new(move |view, owner, bucket| {
-            let found: Answer = Box::new(query(view, owner, &bucket)?);
-            Ok(Box::new(InRange { owner, bucket, found }))
-        });
-        let Some(AllRanges { ranges, is_whole }) = self.read_all_ranges(bucket, Arc::new(query)).await? else {
-            return Ok(None);
-        };
-        let typed = |InRange { owner, bucket, found }| InRange { owner, bucket, found: *reader::downcast(found) };
-        Ok(Some(AllRanges { ranges: ranges.into_iter().map(typed).collect(), is_whole }))
-    }
-
-    #[inline(never)]
-    fn read_all_ranges(
-        &self,
-        bucket: BucketSpace,
-        query: Arc<RangeQuery>,
-    ) -> BoxFuture<'_, Result<Option<AllRanges<Answer>>>> {
-        Box::pin(async move {
-            let mut home = bucket;
-            let mut reads = 0;
-            loop {
-                let first = match self.read_range(home, query.clone(), true).await? {
-                    Probe::Found(answer) => *reader::downcast::<InRange<Answer>>(answer),
-                    Probe::NoSuchBucket => return Ok(None),
-                    Probe::OtherRange { home: named } => {
-                        home = named;
-                        continue;
-                    }
-                };
-                let mut ranges = vec![first];
-                if ranges[0].names() != Some(NameRange::ALL) {
-                    let ids = self.range_map(home).await?.map(|map| map.ids()).unwrap_or_default();
-                    ranges.extend(self.read_other_ranges(home, ids, &query).await?);
-                }
-                let names: Vec<NameRange> = ranges.iter().filter_map(InRange::names).collect();
-                let is_whole = NameRange::cover_all(&names)
-                    && ranges.iter().all(|range| query::partial_names(&range.bucket).is_none());
-                reads += 1;
-                if is_whole || reads == WHOLE_READS_MAX {
-                    return Ok(Some(AllRanges { ranges, is_whole }));
-                }
-                tokio::time::sleep(WHOLE_READ_PAUSE).await;
-            }
-        })
-    }
-
-    async fn read_other_ranges(
-        &self,
-        home: BucketSpace,
-        mut ids: Vec<BucketId>,
-        query: &Arc<RangeQuery>,
-    ) -> Result<Vec<InRange<Answer>>> {
-        ids.retain(|id| *id != home.bucket);
-        let reads: Vec<_> = ids.into_iter().map(|id| self.read_range(home.sibling(id), query.clone(), false)).collect();
-        let probes: Vec<Probe> = stream::iter(reads).buffered(RANGES_AT_ONCE).try_collect().await?;
-        let found = |probe| if let Probe::Found(answer) = probe { Some(*reader::downcast(answer)) } else { None };
-        Ok(probes.into_iter().filter_map(found).collect())
-    }
-
-    /// Runs the query in one range, if that exists and, with `needs_home`, is the home.
-    async fn read_range(&self, space: BucketSpace, query: Arc<RangeQuery>, needs_home: bool) -> Result<Probe> {
-        let read = move |view: &dyn MetadataView| match bucket::query::bucket_by_id(view, space.owner, space.bucket)? {
-            Some(record) if record.is_home() || !needs_home => query(view, space.owner, record).map(Probe::Found),
-            _ => Ok(match query::home_or_own_id(view, space)? {
-                Some(home) => Probe::OtherRange { home: space.sibling(home) },
-                None => Probe::NoSuchBucket,
-            }),
-        };
-        self.read(Route::Owner(space.owner), read).await
     }
 
     /// Returns the record of a bucket or of one of its ranges.

@@ -258,7 +258,7 @@ fn join_statuses(AllRanges { ranges, is_whole }: AllRanges<Vec<RangeStatus>>) ->
             known.status.include(other.status);
         }
     }
-    // The home was read first, so the other ranges had begun every resync that it knows them to have.
+    // The other ranges had the settings that the home has confirmed, so they had begun the resyncs in them.
     let is_shared = home.range.is_none_or(|range| range.confirmed_version >= range.shared.version);
     let is_visible = |RangeStatus { status, has_rule }: &RangeStatus| {
         *has_rule || status.resync.is_some() || status.counts != OutboxCounts::default()

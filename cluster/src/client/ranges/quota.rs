@@ -70,7 +70,7 @@ struct Reading {
 }
 
 impl Readings {
-    fn of_bucket(&mut self, range: BucketSpace) -> Option<&mut Reading> {
+    fn reading_mut(&mut self, range: BucketSpace) -> Option<&mut Reading> {
         self.by_home.get_mut(self.homes.get(&range)?)
     }
 }
@@ -131,7 +131,7 @@ impl QuotaReadings {
     /// A write may use a reading of any age if it has waited for it, because one of its own would take as long.
     fn take(&self, range: BucketSpace, added_bytes: u64, arrived_at: Instant) -> Option<u64> {
         let mut readings = self.0.lock();
-        let reading = readings.of_bucket(range)?;
+        let reading = readings.reading_mut(range)?;
         if reading.started_at.elapsed() >= AGE_MAX && reading.finished_at <= arrived_at {
             return None;
         }
@@ -140,14 +140,14 @@ impl QuotaReadings {
     }
 
     fn charge(&self, range: BucketSpace, added_bytes: u64) {
-        if let Some(reading) = self.0.lock().of_bucket(range) {
+        if let Some(reading) = self.0.lock().reading_mut(range) {
             reading.bytes_left = reading.bytes_left.saturating_sub(added_bytes);
         }
     }
 
     /// Makes the next write to the bucket of this range read all ranges again, even if a reading is in progress.
     pub(in crate::client) fn expire(&self, range: BucketSpace) {
-        if let Some(reading) = self.0.lock().of_bucket(range) {
+        if let Some(reading) = self.0.lock().reading_mut(range) {
             reading.bytes_left = 0;
             reading.expired_at = Some(Instant::now());
         }

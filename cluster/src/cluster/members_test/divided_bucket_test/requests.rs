@@ -1,5 +1,7 @@
 //! Reads, listings, deletes and settings reach the ranges that they concern, whatever map the node has cached.
 
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
@@ -166,6 +168,55 @@ async fn deletes_in_more_ranges_than_are_asked_at_once_keep_the_order_of_each_ke
     let expected = [vec![None; keys.len()], vec![Some(Refusal::NoSuchKey); keys.len()]].concat();
     assert_eq!(bucket.delete_objects(addressee, deletes).await, expected);
     assert!(bucket.list("").await.unwrap().is_empty());
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_during_a_read_of_all_ranges_repeats_only_the_reads_of_its_ranges() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let others = [bucket.split("m").await, bucket.split("t").await];
+    let splitter = bucket.through(&bucket.cluster);
+    let runtime = Handle::current();
+    let reads = AtomicU32::new(0);
+    // The home is split when it has been read for the first time. Each read returns its number.
+    let query = move |_: &dyn MetadataView, _: OwnerKey, _: &BucketRecord| {
+        let number = reads.fetch_add(1, Ordering::Relaxed);
+        if number == 0 {
+            block_in_place(|| runtime.block_on(splitter.split("d")));
+        }
+        Ok(number)
+    };
+    let all = bucket.cluster.metadata().read_ranges(bucket.home, query).await.unwrap().unwrap();
+    assert!(all.is_whole);
+    let starts: Vec<String> = all.ranges.iter().map(|range| range.names().unwrap().from).collect();
+    assert_eq!(starts, ["", "d", "m", "t"]);
+    let read_before_home = all.ranges.iter().filter(|range| range.found < all.ranges[0].found);
+    assert_eq!(read_before_home.map(|range| range.space()).collect::<Vec<_>>(), others);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_of_all_ranges_keeps_no_answer_with_older_settings_than_the_home_has_confirmed() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.split("m").await;
+    let last = bucket.split("t").await;
+    let writer = bucket.through(&bucket.cluster);
+    let runtime = Handle::current();
+    let is_split = AtomicBool::new(false);
+    let is_set = AtomicBool::new(false);
+    // The split causes a second pass. The setting changes when the first pass has read the last range.
+    let query = move |_: &dyn MetadataView, _: OwnerKey, range: &BucketRecord| {
+        if !is_split.swap(true, Ordering::Relaxed) {
+            block_in_place(|| runtime.block_on(writer.split("d")));
+        } else if range.id == last.bucket && !is_set.swap(true, Ordering::Relaxed) {
+            block_in_place(|| runtime.block_on(writer.set(BucketSetting::Versioning(Versioning::Enabled))));
+        }
+        Ok(range.versioning)
+    };
+    let all = bucket.cluster.metadata().read_ranges(bucket.home, query).await.unwrap().unwrap();
+    assert_eq!(all.ranges.iter().map(|range| range.found).collect::<Vec<_>>(), [Versioning::Enabled; 4]);
     stop_all(nodes).await;
 }
 
