@@ -212,22 +212,34 @@ impl RangeBalancer {
         if map.is_moving(range.space.bucket) || map.moves.len() >= MOVES_MAX {
             return Ok(());
         }
+        if map.ids().len() >= RANGES_MAX && action != Some(Action::Merge) {
+            if matches!(action, Some(Action::Split(_))) && !std::mem::replace(&mut history.has_warned_of_size, true) {
+                tracing::warn!(
+                    user = range.home.user().0,
+                    bucket = range.home.bucket.0,
+                    range = range.space.bucket.0,
+                    entries = measured.entries,
+                    "a key range exceeds cluster.range_entries_max and cannot be split, because its bucket has {RANGES_MAX} \
+                     ranges: merge small ones with `onggi admin bucket merge`, or raise the setting"
+                );
+            }
+            return Ok(());
+        }
         if action.as_ref().is_some_and(Action::depends_on_other_ranges) && map.ranges.len() > 1 {
             let Some(others) = self.read_other_ranges(range).await? else { return Ok(()) };
             history.record_other_ranges(others, self.limits.check_interval, now);
             action = decide(history);
         }
-        let may_add_range = map.ids().len() < RANGES_MAX;
         let (edge, goal) = match action {
-            Some(Action::Split(goal) | Action::Spread(goal)) if may_add_range => (history.split_edge(), goal),
-            Some(Action::Cut) if may_add_range => (Edge::Upper, LAST_NAMES),
+            Some(Action::Split(goal) | Action::Spread(goal)) => (history.split_edge(), goal),
+            Some(Action::Cut) => (Edge::Upper, LAST_NAMES),
             Some(Action::Merge) => {
                 let neighbours = self.free_neighbours(range.home, map, position).await?;
                 let edge = policy::merge_edge(&self.limits, measured.entries, neighbours, history.attempts);
                 let Some(edge) = edge else { return Ok(()) };
                 (edge, Goal::All)
             }
-            _ => return Ok(()),
+            None => return Ok(()),
         };
         let is_merge = goal == Goal::All;
         match self.parts.metadata.begin_move(range.space, edge, goal).await? {

@@ -34,6 +34,8 @@ pub(super) struct History {
     /// The moves that were begun since the names last changed.
     pub(super) attempts: u32,
     pub(super) next_attempt: Option<Instant>,
+    /// Whether the log says that the range is too large, and that its bucket can have no further range.
+    pub(super) has_warned_of_size: bool,
     /// What was last read of the other ranges, and when that expires.
     other_ranges: Option<(OtherRanges, Instant)>,
 }
@@ -66,6 +68,7 @@ impl History {
             self.other_ranges = None;
             self.attempts = 0;
             self.next_attempt = None;
+            self.has_warned_of_size = false;
         }
         if !limits.is_busy(range) {
             self.busy = None;
