@@ -14,6 +14,7 @@ use md5::{Digest, Md5};
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::client::{MetadataClient, Route};
@@ -67,6 +68,8 @@ struct State {
     faults: Faults,
     random: StdRng,
     calls: BTreeMap<&'static str, u64>,
+    /// Calls wait here before they reach the bucket, while `hold_calls` has the lock.
+    gate: Arc<RwLock<()>>,
     /// By the time at which each is due. They are applied before the bucket is next looked at.
     late: Vec<(Instant, LateChange)>,
 }
@@ -126,6 +129,7 @@ impl MemoryRemote {
             faults: Faults::default(),
             random: StdRng::seed_from_u64(seed),
             calls: BTreeMap::new(),
+            gate: Arc::default(),
             late: Vec::new(),
         })))
     }
@@ -205,6 +209,12 @@ impl MemoryRemote {
         self.state().calls.get(name).copied().unwrap_or(0)
     }
 
+    /// Lets all further calls wait until the guard is dropped. They count as called.
+    pub async fn hold_calls(&self) -> OwnedRwLockWriteGuard<()> {
+        let gate = self.state().gate.clone();
+        gate.write_owned().await
+    }
+
     /// Waits until the late and repeated changes so far have taken effect.
     pub async fn settle(&self) {
         let last = self.state().late.last().map(|(due, _)| *due);
@@ -237,6 +247,8 @@ impl MemoryRemote {
 
     async fn call<T>(&self, name: &'static str, serve: impl FnOnce(&mut State) -> RemoteResult<T>) -> RemoteResult<T> {
         *self.state().calls.entry(name).or_default() += 1;
+        let gate = self.state().gate.clone();
+        drop(gate.read().await);
         self.travel().await;
         let response = {
             let mut state = self.state();

@@ -1,6 +1,7 @@
 //! Tests mirrors against a remote in memory that loses, delays and repeats requests.
 
 mod lost_changes;
+mod many_ranges;
 mod tiers;
 
 use onggi_cluster::remote::memory::{Faults, MemoryRemote, add_remote};

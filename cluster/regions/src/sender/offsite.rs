@@ -6,6 +6,7 @@ mod fence;
 mod job;
 mod lane;
 pub(crate) mod object;
+mod permits;
 mod upload;
 
 use std::collections::{BTreeMap, HashSet};
@@ -34,6 +35,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::sender::offsite::fence::{Fence, hold_time};
 use crate::sender::offsite::job::{Job, JobResult};
 use crate::sender::offsite::lane::{Lane, LaneKind, Work};
+use crate::sender::offsite::permits::Permits;
 use crate::sender::{BucketDestination, INTERVAL, RegionSender};
 
 /// How long jobs may write after the lease was last renewed, and how often it is renewed.
@@ -50,8 +52,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Rows or checks that are read together. A lane reads more while it has less than one page.
 const PAGE: usize = 1_000;
 
-/// Keys in progress. The number grows with each success and halves when the remote is overloaded. A key takes two
-/// round trips, so the maximum fills 100 Mbit/s with objects of 16 KiB at round trips of up to 160 ms.
+/// With many ranges, their pages are smaller, so that together they have about this many rows.
+const ALL_PAGES: usize = 8 * PAGE;
+const PAGE_MIN: usize = 32;
+
+/// The keys of a range that are in progress. The number grows with each success and halves when the remote is overloaded.
+/// The maximum also holds for all ranges together. A key takes two round trips, so it fills 100 Mbit/s with objects of
+/// 16 KiB at round trips of up to 160 ms.
 const WINDOW_FIRST: usize = 16;
 const WINDOW_MIN: usize = 2;
 const WINDOW_MAX: usize = 256;
@@ -76,6 +83,10 @@ pub struct RemoteStates {
 }
 
 struct RemoteState {
+    small_jobs: Arc<Semaphore>,
+    /// It has far more permits than there are streams, because a job can keep its permit for hours. The jobs take turns at
+    /// the streams with each part.
+    large_jobs: Arc<Semaphore>,
     buffer_bytes: Semaphore,
     streams: Semaphore,
     refuses_conditions: AtomicBool,
@@ -92,6 +103,8 @@ impl RemoteStates {
         let mut states = self.states.lock();
         states.retain(|id, state| *id == remote || Arc::strong_count(state) > 1 || state.fence.holds_any_key());
         let new = || RemoteState {
+            small_jobs: Arc::new(Semaphore::new(WINDOW_MAX)),
+            large_jobs: Arc::new(Semaphore::new(WINDOW_MAX)),
             buffer_bytes: Semaphore::new(BUFFER_BYTES),
             streams: Semaphore::new(STREAMS_MAX),
             refuses_conditions: AtomicBool::new(false),
@@ -160,6 +173,8 @@ impl Offsite {
         let state = self.sender.remote_states.get(remote);
         let target = Target { offsite: self.clone(), remote, state, lease_ends_at: Mutex::new(Instant::now()) };
         let run = Run {
+            small_permits: Permits::new(target.state.small_jobs.clone()),
+            large_permits: Permits::new(target.state.large_jobs.clone()),
             target: Arc::new(target),
             name,
             home,
@@ -262,19 +277,19 @@ impl Offsite {
     }
 
     /// Returns the rows or due checks after the number `after`, one in each entry.
-    async fn read_page(self, kind: LaneKind, after: Option<u64>) -> Result<Vec<Work>> {
+    async fn read_page(self, kind: LaneKind, after: Option<u64>, limit: usize) -> Result<Vec<Work>> {
         let space = self.space();
         let id = self.id();
         let now_ms = self.sender.metadata.now_ms();
         let read = move |view: &dyn MetadataView| {
             if kind == LaneKind::Checks {
-                let checks = mirror::checks(view, space, id, after, PAGE)?.into_iter();
+                let checks = mirror::checks(view, space, id, after, limit)?.into_iter();
                 let due = checks.take_while(|(due, _)| mirror::due_ms(*due) <= now_ms);
                 return Ok(due
                     .map(|(due, check)| Work { key: check.key, numbers: vec![due], is_large: false })
                     .collect());
             }
-            let rows = replication::query::outbox(view, space, id, after, PAGE)?.into_iter();
+            let rows = replication::query::outbox(view, space, id, after, limit)?.into_iter();
             Ok(rows
                 .map(|(clock, row)| Work {
                     key: row.key,
@@ -336,6 +351,8 @@ struct Run {
     jobs: JoinSet<(String, JobResult)>,
     busy: BTreeMap<String, BusyKey>,
     large_jobs: usize,
+    small_permits: Permits,
+    large_permits: Permits,
     window: usize,
     results: Vec<MirrorResult>,
     /// The keys that are free again once `results` is committed.
@@ -428,18 +445,26 @@ impl Run {
         Ok(())
     }
 
+    /// Returns this range's share of `ALL_PAGES`, or more if it needs that to keep its jobs busy.
+    fn page_size(&self) -> usize {
+        // Each range that sends has one reference, and `RemoteStates` has another.
+        let ranges = Arc::strong_count(&self.target.state) - 1;
+        (ALL_PAGES / ranges.max(1)).max(2 * self.busy.len()).clamp(PAGE_MIN, PAGE)
+    }
+
     async fn fill(&mut self, index: usize) -> Result<()> {
-        if !self.lanes[index].wants_page(PAGE) {
+        let page_size = self.page_size();
+        if !self.lanes[index].wants_page(page_size) {
             return Ok(());
         }
         let offsite = self.target.offsite.clone();
         let Lane { kind, after, .. } = self.lanes[index];
-        let mut page = self.while_working(offsite.clone().read_page(kind, after)).await??;
+        let mut page = self.while_working(offsite.clone().read_page(kind, after, page_size)).await??;
         if kind == LaneKind::Failed {
             let tried = self.lanes[NEW_ROWS].after;
             page.retain(|work| work.numbers.first().copied() <= tried);
         }
-        let is_last = page.len() < PAGE;
+        let is_last = page.len() < page_size;
         let last = page.last().and_then(|work| work.numbers.first().copied());
         if kind != LaneKind::New {
             // What is left out here is read again in the next pass.
@@ -468,14 +493,17 @@ impl Run {
         for index in (0..lanes).map(|turn| (self.first_lane + turn) % lanes) {
             let lane = &mut self.lanes[index];
             loop {
-                let takes_small = self.jobs.len() - self.large_jobs < self.window;
-                let takes_large = self.large_jobs < large_max;
+                let takes_small =
+                    self.jobs.len() - self.large_jobs < self.window && !self.small_permits.has_waiting_job();
+                let takes_large = self.large_jobs < large_max && !self.large_permits.has_waiting_job();
                 let Some(work) = lane.take(takes_small, takes_large, |key| self.busy.contains_key(key)) else { break };
                 let Work { key, numbers, is_large } = work;
                 let first_number = numbers.first().copied().unwrap_or_default();
                 let job = Job { target: self.target.clone(), key: key.clone(), numbers };
                 let is_check = lane.kind == LaneKind::Checks;
+                let permit = if is_large { self.large_permits.reserve() } else { self.small_permits.reserve() };
                 let task = self.jobs.spawn(async move {
+                    let _permit = permit.await;
                     let result = if is_check { job.check().await } else { job.send().await };
                     (job.key, result)
                 });
