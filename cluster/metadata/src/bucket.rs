@@ -445,6 +445,13 @@ pub struct Counters {
     pub bytes: u64,
 }
 
+impl Counters {
+    /// Returns whether there is any version or delete marker. A bucket without them counts as empty.
+    pub fn has_versions(&self) -> bool {
+        self.versions > 0 || self.delete_markers > 0
+    }
+}
+
 /// The owner of a bucket name. It is `pending` until the owner's group has the bucket. The reservation connects both
 /// steps.
 #[derive(Clone, Debug, PartialEq, Record)]

@@ -152,6 +152,12 @@ impl BucketRange {
     pub fn is_whole(&self) -> bool {
         self.names == Some(NameRange::ALL) && self.moving.is_none() && self.partial.is_none()
     }
+
+    /// Returns whether the move with this epoch, whose source this range is, sends no further parcel.
+    pub fn has_sent_all(&self, move_epoch: u64) -> bool {
+        let is_sending = self.moving.as_ref().is_some_and(|moving| !matches!(moving.phase, Phase::Clearing { .. }));
+        self.move_epoch > move_epoch || (self.move_epoch == move_epoch && !is_sending)
+    }
 }
 
 /// The ranges that took names at each edge of a range when that edge last moved. They may have ended since.
@@ -333,6 +339,9 @@ pub enum RangeChange {
     /// arrive any more. Refused with `RangeBusy` if the key has a bucket or a message. After `Purged`, it is repeated.
     #[tag(17)]
     ForgetLinks,
+    /// Like `CheckSpace`, but it needs only the space for a new reference. That still leaves space for deletes.
+    #[tag(18)]
+    CheckReserve,
 }
 
 /// The source of a rename whose target is in another range.

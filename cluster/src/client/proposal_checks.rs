@@ -101,6 +101,7 @@ fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
         }
         // A delivery is accepted for as long as a delete, because the names in a parcel are unavailable until then.
         OwnerChange::ChangeRange(RangeChange::CheckSpace) => WritePurpose::StoreData,
+        OwnerChange::ChangeRange(RangeChange::CheckReserve) => WritePurpose::AddReference,
         OwnerChange::QueueEvent(_) => WritePurpose::StoreData,
         OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {

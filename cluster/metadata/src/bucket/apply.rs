@@ -117,7 +117,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
     let space = bucket.space;
     let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
-    if counters.versions > 0 || counters.delete_markers > 0 {
+    if counters.has_versions() {
         return Err(Refusal::BucketNotEmpty.into());
     }
     if !object::rename::forget_all(&mut bucket)?

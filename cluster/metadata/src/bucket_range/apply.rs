@@ -34,7 +34,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
             handover::step(draft, owner, *home, range_move, *delivered, *limit)
         }
         RangeChange::StopMove { home, source, epoch } => handover::stop(draft, space(source), *home, *epoch),
-        RangeChange::CheckSpace => Ok(Outcome::Done),
+        RangeChange::CheckSpace | RangeChange::CheckReserve => Ok(Outcome::Done),
         RangeChange::Deliver { from, first, messages, are_abandoned } => {
             message::deliver(draft, owner, *from, *first, messages, *are_abandoned)
         }

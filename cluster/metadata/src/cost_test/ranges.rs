@@ -68,6 +68,7 @@ fn send_parcel(bed: &mut Bed, range_move: &RangeMove) {
     let source = home().sibling(range_move.source);
     let target = home().sibling(range_move.target);
     bed.flat((target, RangeChange::CheckSpace));
+    bed.flat((target, RangeChange::CheckReserve));
     let step = RangeChange::StepMove {
         home: home().bucket,
         range_move: range_move.clone(),

@@ -236,9 +236,11 @@ impl MetadataClient {
         if !self.inner.proposer.reaches_owner(target.owner) {
             return Err(Error::new(ErrorKind::Unavailable, "the key range of the name has no majority"));
         }
-        // A delivery may use the space that is reserved for deletes, and a copy brings payloads and parts along.
+        // A delivery may use the space that is reserved for deletes, and these two bring payloads and parts along.
         if matches!(change, OwnerChange::CopyObject { .. }) {
             self.commit_range(target.owner, RangeChange::CheckSpace).await?;
+        } else if matches!(change, OwnerChange::RenameObject { .. }) {
+            self.commit_range(target.owner, RangeChange::CheckReserve).await?;
         }
         self.share_quota(target.owner, &mut change).await;
         let id = self.new_request_id(self.now_ms());

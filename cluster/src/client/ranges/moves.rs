@@ -12,7 +12,7 @@ use crate::client::ranges::{Interest, unexpected};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
-use crate::metadata::bucket::{self, Versioning};
+use crate::metadata::bucket::{self, Counters, Versioning};
 use crate::metadata::bucket_range::map::MapChange;
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove, query};
 use crate::metadata::command::Change;
@@ -26,6 +26,14 @@ use crate::metadata::volume::Holds;
 const STALLED_MAX: Duration = Duration::from_secs(60);
 const STALLED_PAUSE_MIN: Duration = Duration::from_millis(20);
 const STALLED_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// What a move does if its target is full.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfFull {
+    Wait,
+    /// It continues as long as the source has no versions, so that an empty bucket can be deleted on full disks.
+    MoveEmptyRange,
+}
 
 impl MetadataClient {
     /// Begins a split of `source` or, with `Goal::All`, a merge. The leader of its group then carries it out.
@@ -61,13 +69,17 @@ impl MetadataClient {
     /// Carries out a move until it is finished. It can be cancelled at any point. If the bucket is dropped, it leaves the
     /// move to `remove_ranges`.
     pub async fn run_move(&self, home: BucketSpace, range_move: &RangeMove) -> Result<()> {
+        self.run_move_with(home, range_move, IfFull::Wait).await
+    }
+
+    pub(super) async fn run_move_with(&self, home: BucketSpace, range_move: &RangeMove, if_full: IfFull) -> Result<()> {
         let source = home.sibling(range_move.source);
         let target = home.sibling(range_move.target);
         let mut stalled_since = None;
         let mut is_stopped = false;
         let mut pace = Pace::new();
         loop {
-            let stall = match self.step_move(home, range_move, is_stopped, &mut pace).await {
+            let stall = match self.step_move(home, range_move, if_full, is_stopped, &mut pace).await {
                 Ok(Outcome::MoveStepped { more: true }) => {
                     stalled_since = None;
                     continue;
@@ -102,6 +114,7 @@ impl MetadataClient {
         &self,
         home: BucketSpace,
         range_move: &RangeMove,
+        if_full: IfFull,
         is_stopped: bool,
         pace: &mut Pace,
     ) -> Result<Outcome> {
@@ -116,7 +129,11 @@ impl MetadataClient {
             let (delivery, space) =
                 future::join(self.deliver_unacknowledged(source, target, Interest::Awaited), check).await;
             delivered = delivery?;
-            space?;
+            if let Err(error) = space
+                && (error.kind() != ErrorKind::Full || !self.may_step_if_full(home, range_move, if_full).await?)
+            {
+                return Err(error);
+            }
             if delivered.is_none() {
                 self.skip_lost_numbers(source, target).await?;
             }
@@ -129,6 +146,35 @@ impl MetadataClient {
             pace.record(started_at.elapsed());
         }
         stepped
+    }
+
+    /// Returns whether the next step of a move may be taken although its target accepts no new objects.
+    async fn may_step_if_full(&self, home: BucketSpace, range_move: &RangeMove, if_full: IfFull) -> Result<bool> {
+        let source = home.sibling(range_move.source);
+        let Some(record) = self.bucket_record(source).await? else { return Ok(true) };
+        let range = record.range.as_deref();
+        if range.is_some_and(|range| range.has_sent_all(range_move.epoch)) {
+            return Ok(true);
+        }
+        let check_reserve = || self.commit_range(home.sibling(range_move.target).owner, RangeChange::CheckReserve);
+        // Nobody can delete the versions of a partial name, and they may be what has filled the disks.
+        if range.is_some_and(|range| range.move_epoch == range_move.epoch && range.partial.is_some()) {
+            check_reserve().await?;
+            return Ok(true);
+        }
+        if if_full == IfFull::Wait {
+            return Ok(false);
+        }
+        let counters = self.range_counters(source).await?;
+        if counters.uploads > 0 {
+            check_reserve().await?;
+        }
+        Ok(!counters.has_versions())
+    }
+
+    pub(super) async fn range_counters(&self, range: BucketSpace) -> Result<Counters> {
+        let read = move |view: &dyn MetadataView| bucket::query::counters(view, range.owner, range.bucket);
+        self.read(Route::Owner(range.owner), read).await
     }
 
     async fn has_partial_name(&self, range: BucketSpace) -> Result<bool> {

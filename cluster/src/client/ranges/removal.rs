@@ -3,43 +3,39 @@
 //! Invariant: no range serves a request once the home is gone, and the map outlasts all ranges.
 
 use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 
+use crate::client::MetadataClient;
 use crate::client::proposer::Attempts;
-use crate::client::ranges::{busy_error, unexpected};
-use crate::client::{MetadataClient, Route};
+use crate::client::ranges::moves::IfFull;
+use crate::client::ranges::{RANGES_AT_ONCE, busy_error, unexpected};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::BucketId;
-use crate::metadata::bucket::{self, Counters};
+use crate::metadata::bucket;
 use crate::metadata::bucket_range::map::{MOVES_MAX, MapChange, RANGES_MAX, RangeMapRecord};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
-use crate::metadata::view::MetadataView;
-
-fn has_versions(counters: &Counters) -> bool {
-    counters.versions > 0 || counters.delete_markers > 0
-}
 
 #[derive(Clone, Copy)]
 struct Merge {
     source: BucketId,
     edge: Edge,
-    target: BucketId,
 }
 
-/// Returns merges towards the home that can run at once, because no two of them share a range. The home is the target of
-/// one of them, so no other range needs free space for the deletion to advance.
+/// Returns merges that can run at once, because no two of them share a range. The home is the source of none.
 fn next_merges(map: &RangeMapRecord, home: BucketId) -> Vec<Merge> {
-    let ids: Vec<BucketId> = map.ranges.iter().map(|range| range.id).collect();
-    let position = map.position(home).unwrap_or(0);
-    let (below, above) = ids.split_at(if position + 1 == ids.len() { ids.len() } else { position });
-    let (pairs_above, _) = above.as_chunks::<2>();
-    let (_, pairs_below) = below.as_rchunks::<2>();
-    let downwards = pairs_above.iter().map(|&[target, source]| Merge { source, edge: Edge::Lower, target });
-    let upwards = pairs_below.iter().rev().map(|&[source, target]| Merge { source, edge: Edge::Upper, target });
-    downwards.chain(upwards).take(MOVES_MAX).collect()
+    let (pairs, _) = map.ranges.as_chunks::<2>();
+    let merges = pairs.iter().map(|[lower, upper]| {
+        if upper.id == home {
+            Merge { source: lower.id, edge: Edge::Upper }
+        } else {
+            Merge { source: upper.id, edge: Edge::Lower }
+        }
+    });
+    merges.take(MOVES_MAX).collect()
 }
 
 impl MetadataClient {
@@ -47,7 +43,7 @@ impl MetadataClient {
     pub(in crate::client) async fn merge_empty_ranges(&self, home: BucketSpace) -> Result<Result<(), Refusal>> {
         let counters = self.read_ranges(home, |view, owner, bucket| bucket::query::counters(view, owner, bucket.id));
         let Some(counters) = counters.await? else { return Ok(Err(Refusal::NoSuchBucket)) };
-        if counters.ranges.iter().any(|range| has_versions(&range.found)) {
+        if counters.ranges.iter().any(|range| range.found.has_versions()) {
             return Ok(Err(Refusal::BucketNotEmpty));
         }
         let mut attempts = Attempts::new();
@@ -58,7 +54,7 @@ impl MetadataClient {
                 if range_move.goal != Goal::All {
                     self.stop_move(home, range_move).await?;
                 }
-                self.run_move(home, range_move).await?;
+                self.run_move_with(home, range_move, IfFull::MoveEmptyRange).await?;
             }
             if self.bucket_record(home).await?.is_none() {
                 return Ok(Err(Refusal::NoSuchBucket));
@@ -66,7 +62,8 @@ impl MetadataClient {
             if !map.moves.is_empty() {
                 continue;
             }
-            // A merge ends early at a name with too many events or parts, and would do so again.
+            // A merge that ends early at a name with too many events or parts would do so again and again, so the rounds
+            // that remove no range are limited.
             if map.ranges.len() < ranges_before {
                 attempts = Attempts::new();
             } else if !attempts.next(true).await {
@@ -87,21 +84,14 @@ impl MetadataClient {
         Err(busy_error())
     }
 
-    /// Refused if the source has a version. It does nothing if a range is busy, or the target is full and not the home.
+    /// Refused if the source has a version. It does nothing if a range is busy.
     async fn try_to_merge(&self, home: BucketSpace, merge: Merge) -> Result<Result<(), Refusal>> {
         let source = home.sibling(merge.source);
-        let read = move |view: &dyn MetadataView| bucket::query::counters(view, source.owner, source.bucket);
-        if has_versions(&self.read(Route::Owner(source.owner), read).await?) {
+        if self.range_counters(source).await?.has_versions() {
             return Ok(Err(Refusal::BucketNotEmpty));
         }
-        // The move would wait a minute for a full target.
-        if merge.target != home.bucket
-            && let Err(error) = self.commit_range(home.sibling(merge.target).owner, RangeChange::CheckSpace).await
-        {
-            return if error.kind() == ErrorKind::Full { Ok(Ok(())) } else { Err(error) };
-        }
         if let Ok(range_move) = self.begin_move(source, merge.edge, Goal::All).await? {
-            self.run_move(home, &range_move).await?;
+            self.run_move_with(home, &range_move, IfFull::MoveEmptyRange).await?;
         }
         Ok(Ok(()))
     }
@@ -155,9 +145,9 @@ impl MetadataClient {
     /// Drops the other ranges of a bucket whose home is gone, and then its map.
     pub(crate) async fn remove_ranges(&self, home: BucketSpace) -> Result<()> {
         let Some(map) = self.range_map(home).await? else { return Ok(()) };
-        for bucket in map.ids().into_iter().filter(|id| *id != home.bucket) {
-            self.drop_range(home, bucket).await?;
-        }
+        let others = map.ids().into_iter().filter(|id| *id != home.bucket);
+        let drops: Vec<_> = others.map(|bucket| self.drop_range(home, bucket)).collect();
+        stream::iter(drops).buffer_unordered(RANGES_AT_ONCE).try_collect::<()>().await?;
         self.change_map(home, MapChange::RemoveMap { epoch: map.epoch }).await.map(drop)
     }
 
@@ -174,7 +164,7 @@ impl MetadataClient {
 
 #[cfg(test)]
 mod tests {
-    use super::next_merges;
+    use super::{Merge, next_merges};
     use crate::id::BucketId;
     use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
 
@@ -182,19 +172,16 @@ mod tests {
     fn merges(count: u64, home: u64) -> Vec<(u64, u64)> {
         let range = |id: u64| MappedRange { from: format!("{id:02}"), id: BucketId(id), epoch: 0 };
         let map = RangeMapRecord { epoch: 0, ranges: (1..=count).map(range).collect(), moves: Vec::new() };
-        let merges = next_merges(&map, BucketId(home));
-        for merge in &merges {
-            assert_eq!(map.neighbour(map.position(merge.source).unwrap(), merge.edge), Some(merge.target));
-        }
-        merges.iter().map(|merge| (merge.source.0, merge.target.0)).collect()
+        let target = |merge: &Merge| map.neighbour(map.position(merge.source).unwrap(), merge.edge).unwrap();
+        next_merges(&map, BucketId(home)).iter().map(|merge| (merge.source.0, target(merge).0)).collect()
     }
 
     #[test]
-    fn as_many_pairs_as_a_map_admits_are_merged_at_once_and_one_of_them_into_the_home() {
+    fn as_many_pairs_as_a_map_admits_are_merged_at_once_and_the_home_stays() {
         assert!(merges(1, 1).is_empty());
         assert_eq!(merges(3, 1), [(2, 1)]);
-        assert_eq!(merges(3, 2), [(3, 2)]);
-        assert_eq!(merges(5, 5), [(4, 5), (2, 3)]);
-        assert_eq!(merges(12, 8), [(9, 8), (11, 10), (6, 7), (4, 5)]);
+        assert_eq!(merges(3, 2), [(1, 2)]);
+        assert_eq!(merges(5, 5), [(2, 1), (4, 3)]);
+        assert_eq!(merges(12, 8), [(2, 1), (4, 3), (6, 5), (7, 8)]);
     }
 }

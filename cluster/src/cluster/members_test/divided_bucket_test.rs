@@ -1,6 +1,7 @@
 //! Tests the metadata client on buckets that are divided into key ranges (docs/internals/key-ranges.md). This file has
 //! the bucket that the tests use. The simulation covers the same code under faults.
 
+mod full_disk;
 mod lost_group;
 mod recovery;
 mod removal;

@@ -16,6 +16,8 @@ pub struct Faults {
     pub full: AtomicBool,
     /// Enough space for votes, but not for changes.
     pub nearly_full: AtomicBool,
+    /// The free space that the disk reports, instead of the real one.
+    pub free_bytes: Mutex<Option<u64>>,
     /// Reads wait while this is set.
     pub reads_held: AtomicBool,
     /// The contents of snapshot files, which are removed soon after they were written.
@@ -67,6 +69,9 @@ impl FileSystem for FaultyDisk {
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         if self.faults.nearly_full.load(Ordering::Relaxed) {
             return Ok(Reserve::default().vote_bytes);
+        }
+        if let Some(bytes) = *self.faults.free_bytes.lock() {
+            return Ok(bytes);
         }
         if self.faults.full.load(Ordering::Relaxed) { Ok(0) } else { RealDisk.free_bytes(path) }
     }

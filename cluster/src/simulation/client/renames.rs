@@ -27,7 +27,7 @@ const OBJECTS_MIN: usize = 6;
 const OBJECTS_MAX: usize = 9;
 const RENAMES_MAX: usize = 3;
 /// A listing begins up to this long after its rename, which is about what a rename between two groups takes.
-const LISTING_DELAY_MS_MAX: u64 = 60;
+const LISTING_DELAY_MS_MAX: u64 = 80;
 
 /// The life of one object.
 #[derive(Debug)]

@@ -35,7 +35,7 @@ impl TestBucket {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
 
-    async fn delete_bucket(&self) -> Outcome {
+    pub(super) async fn delete_bucket(&self) -> Outcome {
         self.cluster.metadata().delete_bucket(UserId::ROOT, NAME.to_owned()).await.unwrap()
     }
 
@@ -59,7 +59,7 @@ impl TestBucket {
     }
 
     /// Waits until the name and the map are gone, and checks that the home and the other ranges are gone too.
-    async fn until_removed(&self, other_ranges: &[BucketSpace]) {
+    pub(super) async fn until_removed(&self, other_ranges: &[BucketSpace]) {
         let metadata = self.cluster.metadata();
         until("the name and the map are removed", async || {
             metadata.read(Route::System, |view| bucket_name(view, NAME)).await.unwrap().is_none()
