@@ -68,6 +68,8 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/raft/snapshot_receive.rs", 3),
     ("src/foundation/admission/ticket.rs", 1),
     ("src/api/drive/compat/webdav/chunks.rs", 1),
+    // One at a time. It may outlast its scrape, and its reads fail once the disk stops.
+    ("src/api/minio/survey/usage.rs", 1),
     ("src/api/sftp/ssh.rs", 1),
     ("src/api/sftp/writer/upload.rs", 1),
     ("src/server/gateway/listener.rs", 1),

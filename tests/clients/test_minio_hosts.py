@@ -1,6 +1,7 @@
 """MinIO's list of hosts, as processes on one machine: one cluster forms, and stays one."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -8,6 +9,22 @@ import requests
 
 from minio_hosts import NEW_PASSWORD, PASSWORD, USER, WAIT_SECONDS_MAX
 from server import free_ports
+
+
+def mc(hosts, host: int, *arguments: str) -> str:
+    """Runs `mc`, whose alias "host" is that host."""
+    alias = {"MC_HOST_host": hosts.url(host).replace("//", f"//{USER}:{PASSWORD}@")}
+    command = ["mc", "--config-dir", hosts.folder / "mc", *arguments]
+    return subprocess.check_output(command, env=os.environ | alias, text=True, timeout=WAIT_SECONDS_MAX)
+
+
+def gauge(hosts, name: str) -> float:
+    """Returns a figure of the first host's page for the cluster."""
+    generated = mc(hosts, 0, "admin", "prometheus", "generate", "host")
+    token = generated.split("bearer_token: ")[1].split()[0]
+    answer = requests.get(f"{hosts.url(0)}/minio/v2/metrics/cluster", headers={"Authorization": f"Bearer {token}"}, timeout=60)
+    assert answer.status_code == 200, answer.text
+    return float(re.search(rf"^minio_{name}\b\S* (\S+)$", answer.text, re.MULTILINE)[1])
 
 
 def test_a_list_of_hosts_forms_one_cluster_and_keeps_it(hosts):
@@ -26,9 +43,7 @@ def test_a_list_of_hosts_forms_one_cluster_and_keeps_it(hosts):
     assert hosts.health(0, "cluster?maintenance=true") == 200
     hosts.s3(0).create_bucket(Bucket="kept")
     hosts.s3(0).put_object(Bucket="kept", Key="a", Body=b"a" * 100_000)
-    mc = ["mc", "--config-dir", hosts.folder / "mc", "ready", "last"]
-    alias = {"MC_HOST_last": hosts.url(2).replace("//", f"//{USER}:{PASSWORD}@")}
-    subprocess.run(mc, env=os.environ | alias, check=True, timeout=WAIT_SECONDS_MAX)
+    mc(hosts, 2, "ready", "host")
     hosts.wait(lambda: hosts.has_object(1) and hosts.has_object(2))
     assert requests.get(f"{hosts.url(0)}/minio/onggi/v1/hosts", timeout=60).status_code == 403
 
@@ -65,3 +80,9 @@ def test_a_list_of_two_hosts_is_ready_once_it_is_a_mirror(hosts):
 
     # Requests need both hosts, so neither may be stopped.
     hosts.wait(lambda: hosts.health(0, "cluster?maintenance=true") == 412)
+
+    # The metrics report the outage, and keep the last sizes.
+    hosts.wait(lambda: gauge(hosts, "cluster_usage_total_bytes") == 100_000)
+    hosts.kill(1)
+    hosts.wait(lambda: gauge(hosts, "cluster_nodes_offline_total") == 1 and gauge(hosts, "cluster_health_status") == 0)
+    assert gauge(hosts, "cluster_usage_total_bytes") == 100_000

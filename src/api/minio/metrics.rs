@@ -14,7 +14,8 @@ use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use onggi_gateway::extension::ExtensionContext;
 use onggi_s3::reply::{self, Reply, ReplyBody};
-use onggi_services::{Error, Principal, Services};
+use onggi_services::accounts::identity::Credentials;
+use onggi_services::{Error, ErrorKind, Principal};
 use serde::Deserialize;
 
 use crate::Endpoints;
@@ -26,7 +27,7 @@ use crate::survey::Survey;
 pub async fn answer(endpoints: &Endpoints, head: &Parts, context: ExtensionContext<'_>) -> Result<Reply> {
     if !endpoints.setup.has_public_metrics {
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        let principal = authenticate(context.services, token.unwrap_or("")).await?;
+        let principal = authenticate(context, token.unwrap_or("")).await?;
         Caller::from_principal(context.services, context.info, principal, &head.headers)
             .await?
             .require_operator("Prometheus")?;
@@ -42,14 +43,14 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
     let status = context.system.status();
     if let Some(bucket) = bucket_in_version_3(path) {
         let mut page = Page::bucket_version_3(server);
-        let survey = endpoints.surveys.current(context).await?;
+        let survey = endpoints.surveys.current(context).await;
         bucket_requests(&mut page, endpoints, &survey, Some(bucket));
         return Ok(page);
     }
     if let Some(group) = path.strip_prefix("/minio/metrics/v3") {
         let mut page = Page::version_3(server, group).ok_or_else(|| MinioError::not_implemented(path))?;
         if page.has_group("cluster_") {
-            let survey = endpoints.surveys.current(context).await?;
+            let survey = endpoints.surveys.current(context).await;
             cluster::health(&mut page, &survey);
             cluster::buckets(&mut page, &survey);
         }
@@ -66,7 +67,7 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
     let mut page = Page::version_2(server, !dialect.is_minio() || dialect.has_literal_keys());
     match path.strip_prefix("/minio/v2/metrics/").unwrap_or(path) {
         "bucket" => {
-            let survey = endpoints.surveys.current(context).await?;
+            let survey = endpoints.surveys.current(context).await;
             cluster::buckets(&mut page, &survey);
             bucket_requests(&mut page, endpoints, &survey, None);
         }
@@ -76,7 +77,7 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
         }
         name @ ("cluster" | "/minio/prometheus/metrics" | "node") => {
             if name != "node" {
-                cluster::health(&mut page, &*endpoints.surveys.current(context).await?);
+                cluster::health(&mut page, &*endpoints.surveys.current(context).await);
             }
             machine::requests(&mut page, context.metrics);
             endpoints.requests.report_totals(&mut page);
@@ -95,8 +96,10 @@ fn bucket_in_version_3(path: &str) -> Option<&str> {
 }
 
 fn bucket_requests(page: &mut Page, endpoints: &Endpoints, survey: &Survey, only: Option<&str>) {
-    let names = survey.buckets.iter().map(|summary| summary.bucket.name.clone()).collect();
-    endpoints.requests.set_buckets(names, survey.started_at);
+    if let Some(usage) = &survey.usage {
+        let names = usage.buckets.iter().map(|summary| summary.bucket.name.clone()).collect();
+        endpoints.requests.set_buckets(names, usage.started_at);
+    }
     endpoints.requests.report_buckets(page, only);
 }
 
@@ -108,18 +111,30 @@ struct Claims {
 }
 
 /// Verifies a Prometheus token, which is a JWT with HS512.
-async fn authenticate(services: &Services, token: &str) -> Result<Principal> {
+async fn authenticate(context: ExtensionContext<'_>, token: &str) -> Result<Principal> {
     // The claims name the key, so they are read before the signature is verified.
     let claims: Claims = insecure_decode_claims(token).map_err(|_| MinioError::denied())?;
-    if claims.exp <= services.accounts.latest_time().unix_seconds() {
+    if claims.exp <= context.services.accounts.latest_time().unix_seconds() {
         return Err(MinioError::denied());
     }
-    let credentials = match services.identity.credentials(&claims.sub).await {
+    let credentials = match credentials(context, &claims.sub).await {
         Err(Error::UnknownAccessKey | Error::Disabled) => return Err(MinioError::denied()),
         found => found?,
     };
     verify_signature(token, credentials.secret.expose()).map_err(|_| MinioError::denied())?;
     Ok(credentials.principal)
+}
+
+/// Looks up a key. Without a majority, it uses this machine's copy of the accounts, so that the outage can be seen.
+async fn credentials(context: ExtensionContext<'_>, access_key: &str) -> Result<Credentials, Error> {
+    let identity = &context.services.identity;
+    if !context.system.is_cut_off() {
+        match identity.credentials(access_key).await {
+            Err(error) if error.kind() == ErrorKind::Unavailable => {}
+            known => return known,
+        }
+    }
+    identity.credentials_from_local_copy(access_key).await
 }
 
 fn verify_signature(token: &str, secret: &str) -> jsonwebtoken::errors::Result<()> {

@@ -1,28 +1,36 @@
 //! The state of the whole cluster, for `mc admin info` and the metrics. Collecting it asks every machine and reads
 //! every bucket, so the result is cached for a few seconds, because the metrics may be public.
 
+mod usage;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use onggi_admin::host_message::{HostAnswer, HostQuestion};
 use onggi_admin::message::{LocalDisk, Status};
-use onggi_cluster::metadata::bucket::Counters;
 use onggi_gateway::extension::ExtensionContext;
-use onggi_services::buckets::BucketSummary;
-use onggi_services::{CredentialCheck, Principal, Result};
 use tokio::sync::Mutex;
+
+pub use usage::Usage;
+use usage::UsageCache;
 
 const CACHE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub struct SurveyCache(Mutex<Option<Arc<Survey>>>);
+pub struct SurveyCache(Mutex<Cached>);
+
+#[derive(Default)]
+struct Cached {
+    last: Option<Arc<Survey>>,
+    usage: UsageCache,
+}
 
 pub struct Survey {
-    pub started_at: Instant,
-    pub collected_at: Instant,
+    collected_at: Instant,
     pub local: Status,
     pub machines: Vec<Machine>,
-    pub buckets: Vec<BucketSummary>,
+    /// `None` if the buckets have never been read completely since the process started.
+    pub usage: Option<Arc<Usage>>,
 }
 
 pub struct Machine {
@@ -33,38 +41,25 @@ pub struct Machine {
 }
 
 impl SurveyCache {
-    pub async fn current(&self, context: ExtensionContext<'_>) -> Result<Arc<Survey>> {
-        let mut last = self.0.lock().await;
-        if let Some(survey) = last.as_ref().filter(|survey| survey.collected_at.elapsed() < CACHE_TIME) {
-            return Ok(survey.clone());
+    pub async fn current(&self, context: ExtensionContext<'_>) -> Arc<Survey> {
+        let mut cached = self.0.lock().await;
+        if let Some(survey) = cached.last.as_ref().filter(|survey| survey.collected_at.elapsed() < CACHE_TIME) {
+            return survey.clone();
         }
-        let started_at = Instant::now();
+        let usage = cached.usage.current(Usage::read(context.services.clone()));
+        let (reports, usage) = futures::join!(context.system.ask_hosts(HostQuestion::Status), usage);
         let mut machines = Vec::new();
-        let mut buckets = Vec::new();
-        for report in context.system.ask_hosts(HostQuestion::Status).await {
+        for report in reports {
             let status = if let Some(HostAnswer::Status(status)) = report.answer { Some(*status) } else { None };
             machines.push(Machine { address: report.web_address, disks: report.nodes.len(), status });
         }
-        for user in context.services.identity.users().await? {
-            buckets.extend(context.services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?);
-        }
-        let survey = Arc::new(Survey {
-            started_at,
-            collected_at: Instant::now(),
-            local: context.system.status(),
-            machines,
-            buckets,
-        });
-        *last = Some(survey.clone());
-        Ok(survey)
+        let survey = Arc::new(Survey { collected_at: Instant::now(), local: context.system.status(), machines, usage });
+        cached.last = Some(survey.clone());
+        survey
     }
 }
 
 impl Survey {
-    pub fn sum(&self, counter: fn(&Counters) -> u64) -> u64 {
-        self.buckets.iter().map(|bucket| counter(&bucket.counters)).sum()
-    }
-
     pub fn statuses(&self) -> impl Iterator<Item = &Status> {
         self.machines.iter().filter_map(|machine| machine.status.as_ref())
     }

@@ -130,6 +130,12 @@ impl NotificationService {
         self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await.map(drop)
     }
 
+    /// Returns the names of all targets. Unlike `targets`, it needs only the system group.
+    pub async fn target_names(&self) -> Result<Vec<String>> {
+        let targets = self.metadata.read_system(notification::query::notification_targets).await?;
+        Ok(targets.into_iter().map(|target| target.name).collect())
+    }
+
     /// Returns the targets by name, each with its counts of events in the buckets of all users.
     pub async fn targets(&self) -> Result<Vec<(NotificationTargetRecord, EventCounts)>> {
         let read = self.metadata.read_system(|view| {

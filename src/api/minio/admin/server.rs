@@ -1,5 +1,7 @@
 //! `mc admin info` and `mc quota`.
 
+use std::time::Duration;
+
 use onggi_admin::message::LocalDisk;
 use onggi_cluster::metadata::notification::target_arn;
 use onggi_s3::reply::Reply;
@@ -9,7 +11,10 @@ use serde_json::{Map, Value, json};
 
 use crate::admin::{Call, empty_reply, json_reply, parse};
 use crate::fault::{MinioError, Result};
-use crate::survey::{Survey, used_bytes};
+use crate::survey::{Survey, Usage, used_bytes};
+
+/// Older sizes are marked with an error.
+const USAGE_AGE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -25,9 +30,9 @@ struct Quota {
 impl Call<'_> {
     pub(super) async fn info(&self) -> Result<Reply> {
         self.caller.require_operator("ServerInfo")?;
-        let mut reply = info(&*self.endpoints.surveys.current(self.context).await?);
-        let targets = self.context.services.notifications.targets().await?;
-        reply["sqsARN"] = targets.iter().map(|(target, _)| target_arn(&target.name)).collect();
+        let mut reply = info(&*self.endpoints.surveys.current(self.context).await);
+        let targets = self.context.services.notifications.target_names().await?;
+        reply["sqsARN"] = targets.iter().map(|name| target_arn(name)).collect();
         Ok(json_reply(&reply))
     }
 
@@ -86,13 +91,18 @@ fn info(survey: &Survey) -> Value {
     }
     let (online, offline) = survey.disks();
     let parity = survey.local.safety.disks_may_fail;
+    let total = |field: &str, figure: fn(&Usage) -> u64| match &survey.usage {
+        Some(usage) if usage.started_at.elapsed() < USAGE_AGE_MAX => json!({field: figure(usage)}),
+        Some(usage) => json!({field: figure(usage), "error": "the figure is old, because some buckets cannot be read"}),
+        None => json!({field: 0, "error": "the sizes of some buckets cannot be read yet"}),
+    };
     json!({
         "mode": state(survey.local.ready),
-        "buckets": {"count": survey.buckets.len()},
-        "objects": {"count": survey.sum(|counters| counters.objects)},
-        "versions": {"count": survey.sum(|counters| counters.versions)},
-        "deletemarkers": {"count": survey.sum(|counters| counters.delete_markers)},
-        "usage": {"size": survey.sum(|counters| counters.bytes)},
+        "buckets": total("count", |usage| usage.buckets.len() as u64),
+        "objects": total("count", |usage| usage.sum(|counters| counters.objects)),
+        "versions": total("count", |usage| usage.sum(|counters| counters.versions)),
+        "deletemarkers": total("count", |usage| usage.sum(|counters| counters.delete_markers)),
+        "usage": total("size", |usage| usage.sum(|counters| counters.bytes)),
         "backend": {
             "backendType": "Erasure",
             "onlineDisks": online,

@@ -5,15 +5,11 @@ use std::time::SystemTime;
 use onggi_observability::recent::unix_ms;
 
 use crate::metrics::page::Page;
-use crate::survey::{Survey, used_bytes};
+use crate::survey::{Survey, Usage, used_bytes};
 
 const NANOS_PER_MS: f64 = 1e6;
 
 pub fn health(page: &mut Page, survey: &Survey) {
-    let stored = survey.sum(|counters| counters.bytes);
-    let objects = survey.sum(|counters| counters.objects);
-    let versions = survey.sum(|counters| counters.versions);
-    let markers = survey.sum(|counters| counters.delete_markers);
     let usable_free = survey.local.safety.room_bytes;
     let free: u64 = survey.statuses().map(|status| status.drive.free_bytes).sum();
     let used: u64 = survey.statuses().flat_map(|status| &status.drives).map(used_bytes).sum();
@@ -21,19 +17,15 @@ pub fn health(page: &mut Page, survey: &Survey) {
     let (online, offline) = survey.disks();
     let online = online as u64;
     let offline = offline as u64;
-    let is_healthy = u64::from(survey.local.ready && survey.local.safety.volumes_away == 0);
+    let lacks_majority =
+        survey.statuses().flat_map(|status| &status.alarms).any(|alarm| alarm.name == "OnggiNoMajority");
+    let is_healthy = u64::from(survey.local.ready && survey.local.safety.volumes_away == 0 && !lacks_majority);
     // All disks count as one erasure set.
     let quorum = online.saturating_sub(survey.local.safety.disks_may_fail);
     for (names, value) in [
         (["cluster_capacity_raw_free_bytes", "cluster_health_capacity_raw_free_bytes"], free),
         (["cluster_capacity_raw_total_bytes", "cluster_health_capacity_raw_total_bytes"], free + used),
         (["cluster_capacity_usable_free_bytes", "cluster_health_capacity_usable_free_bytes"], usable_free),
-        (["cluster_capacity_usable_total_bytes", "cluster_health_capacity_usable_total_bytes"], usable_free + stored),
-        (["cluster_usage_total_bytes", "cluster_usage_objects_total_bytes"], stored),
-        (["cluster_usage_object_total", "cluster_usage_objects_count"], objects),
-        (["cluster_usage_version_total", "cluster_usage_objects_versions_count"], versions),
-        (["cluster_usage_deletemarker_total", "cluster_usage_objects_delete_markers_count"], markers),
-        (["cluster_bucket_total", "cluster_usage_objects_buckets_count"], survey.buckets.len() as u64),
         (["cluster_nodes_online_total", "cluster_health_nodes_online_count"], machines),
         (
             ["cluster_nodes_offline_total", "cluster_health_nodes_offline_count"],
@@ -63,13 +55,33 @@ pub fn health(page: &mut Page, survey: &Survey) {
     ] {
         page.gauge(names, &set, value as f64);
     }
-    usage_age(page, survey, "cluster_usage_objects_since_last_update_seconds");
+    if let Some(usage) = &survey.usage {
+        total_usage(page, usage, usable_free);
+    }
     last_scrub(page, survey);
 }
 
-/// MinIO's figures of usage are as old as its last scan. Onggi counts with each write, so they are as old as the survey.
-fn usage_age(page: &mut Page, survey: &Survey, name_in_version_3: &'static str) {
-    let age = survey.collected_at.elapsed();
+fn total_usage(page: &mut Page, usage: &Usage, usable_free: u64) {
+    let stored = usage.sum(|counters| counters.bytes);
+    let objects = usage.sum(|counters| counters.objects);
+    let versions = usage.sum(|counters| counters.versions);
+    let markers = usage.sum(|counters| counters.delete_markers);
+    for (names, value) in [
+        (["cluster_capacity_usable_total_bytes", "cluster_health_capacity_usable_total_bytes"], usable_free + stored),
+        (["cluster_usage_total_bytes", "cluster_usage_objects_total_bytes"], stored),
+        (["cluster_usage_object_total", "cluster_usage_objects_count"], objects),
+        (["cluster_usage_version_total", "cluster_usage_objects_versions_count"], versions),
+        (["cluster_usage_deletemarker_total", "cluster_usage_objects_delete_markers_count"], markers),
+        (["cluster_bucket_total", "cluster_usage_objects_buckets_count"], usage.buckets.len() as u64),
+    ] {
+        page.gauge(names, &[], value as f64);
+    }
+    usage_age(page, usage, "cluster_usage_objects_since_last_update_seconds");
+}
+
+/// MinIO's figures of usage are as old as its last scan. Onggi counts with each write, so they are as old as their reading.
+fn usage_age(page: &mut Page, usage: &Usage, name_in_version_3: &'static str) {
+    let age = usage.started_at.elapsed();
     page.gauge(["usage_last_activity_nano_seconds", ""], &[], age.as_nanos() as f64);
     page.gauge(["", name_in_version_3], &[], age.as_secs_f64());
 }
@@ -85,8 +97,9 @@ fn last_scrub(page: &mut Page, survey: &Survey) {
 }
 
 pub fn buckets(page: &mut Page, survey: &Survey) {
-    usage_age(page, survey, "cluster_usage_buckets_since_last_update_seconds");
-    for summary in &survey.buckets {
+    let Some(usage) = &survey.usage else { return };
+    usage_age(page, usage, "cluster_usage_buckets_since_last_update_seconds");
+    for summary in &usage.buckets {
         let name = summary.bucket.name.to_string();
         let counters = &summary.counters;
         for (names, value) in [

@@ -50,6 +50,7 @@ struct Counters {
     buckets: HashMap<String, BucketCounts>,
     /// The buckets that existed at the last scrape.
     existing: HashSet<String>,
+    listed_at: Option<Instant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -164,6 +165,10 @@ impl RequestCounters {
     /// Takes the names of the buckets that existed at `listed_at`, and drops the counters of deleted buckets.
     pub fn set_buckets(&self, names: HashSet<String>, listed_at: Instant) {
         let mut counters = self.0.lock();
+        // A scrape may bring the same list again, which would still have the buckets that were deleted since.
+        if counters.listed_at.replace(listed_at) == Some(listed_at) {
+            return;
+        }
         counters.buckets.retain(|name, counts| counts.since >= listed_at || names.contains(name));
         counters.existing = names;
     }
@@ -309,6 +314,18 @@ mod tests {
         counters.set_buckets(HashSet::new(), before);
         assert!(text(&counters).contains("deleted-elsewhere"), "the list is older than the bucket");
         counters.set_buckets(HashSet::new(), Instant::now() + Duration::from_secs(1));
+        assert_eq!(text(&counters), "");
+    }
+
+    #[test]
+    fn an_old_list_does_not_bring_a_deleted_bucket_back() {
+        let counters = RequestCounters::default();
+        let listed_at = Instant::now();
+        let scrape = || counters.set_buckets(HashSet::from(["jars".to_owned()]), listed_at);
+        scrape();
+        begin(&counters, "DeleteBucket", "jars").ended(&ended(204));
+        scrape();
+        begin(&counters, "GetObject", "jars").ended(&ended(404));
         assert_eq!(text(&counters), "");
     }
 
