@@ -418,13 +418,14 @@ impl MetadataClient {
     ) -> Result<()> {
         let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let before_ms = self.now_ms().saturating_sub(retention_ms);
+        let space = BucketSpace::new(owner, bucket);
         let mut after = None;
         loop {
             let list = ListUploads { after, limit: PAGE, ..ListUploads::default() };
-            let read = move |view: &dyn MetadataView| upload::query::list_uploads(view, owner, bucket, &list);
+            let read = move |view: &dyn MetadataView| bucket_range::query::available_uploads(view, space, &list);
             let page = self.read(Route::Owner(owner), read).await?;
             for upload in page.uploads.into_iter().filter(UploadRecord::is_arrival) {
-                if self.last_part_ms(BucketSpace::new(owner, bucket), &upload).await? <= before_ms {
+                if self.last_part_ms(space, &upload).await? <= before_ms {
                     // Refused if the upload has just been completed. A sender that still needs it starts again.
                     let abort = OwnerChange::AbortUpload { bucket, key: upload.key, upload: upload.upload };
                     self.commit(Change::Owner { owner, change: abort }).await?;

@@ -24,8 +24,8 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::transition::MoveStep;
+use crate::metadata::upload::UploadRecord;
 use crate::metadata::upload::query::ListUploads;
-use crate::metadata::upload::{self, UploadRecord};
 use crate::metadata::view::MetadataView;
 
 /// Minimum time between two checks while the system group keeps changing.
@@ -148,7 +148,8 @@ impl LifecycleJob {
             Ok((home, lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default()))
         };
         let (home, rules): (Option<BucketId>, LifecycleRecord) = self.client.read(Route::Owner(owner), read).await?;
-        // A range that has ended still has a home, and no rules.
+        // A range that has ended still has a home, and no rules. The target of a split has no home before its first
+        // parcel, but no mark is stored under its id.
         if home.is_none() {
             let unmark = Change::System(SystemChange::UnmarkLifecycle { user, bucket });
             return self.client.commit(unmark).await.map(|_| rules.day_ms());
@@ -216,7 +217,7 @@ impl LifecycleJob {
             let step = list.clone();
             let read = move |view: &dyn MetadataView| {
                 let rules = lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default();
-                let mut page = upload::query::list_uploads(view, owner, bucket, &step)?;
+                let mut page = ranges::available_uploads(view, BucketSpace::new(owner, bucket), &step)?;
                 page.uploads.retain(|upload| has_expired(&rules, upload, now_ms));
                 Ok(page)
             };
@@ -260,11 +261,13 @@ impl LifecycleJob {
     }
 }
 
-/// Returns the ranges of the marked buckets. The target of a split is among them once the split is finished.
+/// Returns the ranges of the marked buckets. The targets of splits are among them, because a split can wait for the very
+/// space that the rules would free. They have the epoch 0, so they are checked again when their split is finished.
 fn marked_ranges(view: &dyn MetadataView) -> Result<HashMap<Bucket, Mark>> {
     let mut marked = HashMap::new();
     for ((user, home), mark) in lifecycle::query::lifecycle_marks(view)? {
         let map = ranges::map(view, user, home)?.unwrap_or_else(|| RangeMapRecord::whole(home));
+        marked.extend(map.ids().into_iter().map(|id| ((user, id), (mark, 0))));
         marked.extend(map.ranges.into_iter().map(|range| ((user, range.id), (mark, range.epoch))));
     }
     Ok(marked)

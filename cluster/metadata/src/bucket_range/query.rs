@@ -16,6 +16,7 @@ use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey, SystemSpace};
 use crate::outcome::Outcome;
 use crate::replication::query::rows;
+use crate::upload::query::{ListUploads, UploadPage, list_uploads};
 use crate::view::{MetadataView, first_keys, record};
 
 /// The most messages, and about the most bytes, that are delivered in one command.
@@ -38,6 +39,19 @@ pub fn partial_names(bucket: &BucketRecord) -> Option<&NameRange> {
 
 pub fn is_partial(bucket: &BucketRecord, name: &str) -> bool {
     partial_names(bucket).is_some_and(|partial| partial.contains(name))
+}
+
+/// Returns a page of the uploads that a job can abort now. It leaves out those of a partial or locked name, whose abort
+/// would wait until it fails.
+pub fn available_uploads(view: &dyn MetadataView, space: BucketSpace, list: &ListUploads) -> Result<UploadPage> {
+    let Some(bucket) = record::<BucketRecord>(view, &space.bucket())? else { return Ok(UploadPage::default()) };
+    let mut page = list_uploads(view, space.owner, space.bucket, list)?;
+    for upload in std::mem::take(&mut page.uploads) {
+        if holds(view, space.owner, &bucket, &upload.key)? {
+            page.uploads.push(upload);
+        }
+    }
+    Ok(page)
 }
 
 /// Returns whether any of the names is locked by a rename, or is partial.

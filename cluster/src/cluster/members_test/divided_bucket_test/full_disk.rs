@@ -4,12 +4,25 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{FIRST, Nodes, SMALL, TestBucket, stop_all};
+use super::{FIRST, Nodes, SMALL, TestBucket, assert_written, stop_all};
+use crate::client::Route;
 use crate::data::testing::test_nodes;
 use crate::error::ErrorKind;
+use crate::id::{RequestId, UploadId, UserId};
 use crate::metadata::bucket::{BucketSetting, Versioning};
-use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, query};
+use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove, query};
+use crate::metadata::command::{Change, Command};
+use crate::metadata::key::BucketSpace;
+use crate::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle};
+use crate::metadata::object::lock::ObjectLock;
+use crate::metadata::object::{ObjectHeaders, Pairs, VersionKind, VersionOptions};
 use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::system_change::SystemChange;
+use crate::metadata::upload::UploadRecord;
+use crate::metadata::upload::query::{ListUploads, list_uploads};
+use crate::metadata::view::MetadataView;
+use crate::testing::until;
 
 /// Less than the minute for which a move waits for space.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -77,5 +90,128 @@ async fn a_name_that_has_begun_to_move_is_finished_so_that_it_can_be_deleted() {
     let found = bucket.find("m").await;
     assert_eq!((found.bucket.id, query::partial_names(&found.bucket)), (range_move.target, None));
     assert_eq!(bucket.get("m").await, body);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rename_between_ranges_leaves_the_space_for_deletes() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.split("m").await;
+    bucket.put("a", &SMALL).await;
+    set_free_bytes(&nodes, &bucket, FULL_FOR_OBJECTS).await;
+    assert_written(&bucket.rename("a", "z").await);
+
+    set_free_bytes(&nodes, &bucket, FULL_FOR_REFERENCES).await;
+    let rename = Change::Owner { owner: bucket.home.owner, change: bucket.rename_change("z", "a") };
+    assert_eq!(bucket.cluster.metadata().commit(rename).await.unwrap_err().kind(), ErrorKind::Full);
+    assert_eq!(bucket.get("z").await, SMALL);
+    assert_eq!(bucket.find("a").await.found, None);
+    stop_all(nodes).await;
+}
+
+/// Returns a split that waits for space. Its target has the object `c`, the name `m` is partial, and `p` stays in the
+/// home. `m` and `p` each have a very old upload with these tags.
+async fn stalled_split(nodes: &Nodes, bucket: &TestBucket, tags: Pairs) -> RangeMove {
+    let home = bucket.home;
+    let metadata = bucket.cluster.metadata();
+    bucket.split("x").await;
+    bucket.set(BucketSetting::Versioning(Versioning::Enabled)).await;
+    bucket.put("c", &SMALL).await;
+    for _ in 0..4 {
+        bucket.put("m", &test_nodes::body(2_000, 1)).await;
+    }
+    for (id, key) in [(1, "m"), (2, "p")] {
+        let upload = UploadId([id; 16]);
+        let change = OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: None,
+            bucket: home.bucket,
+            upload,
+            key: key.to_owned(),
+            headers: ObjectHeaders::default(),
+            tags: tags.clone(),
+            checksum: None,
+            lock: ObjectLock::NONE,
+        };
+        let command = Command::new(RequestId([id; 16]), 1, Change::Owner { owner: home.owner, change });
+        assert_eq!(metadata.commit_command(command).await.unwrap(), Outcome::UploadCreated { upload });
+    }
+
+    set_free_bytes(nodes, bucket, FULL_FOR_REFERENCES).await;
+    let range_move = metadata.begin_move(home, Edge::Lower, Goal::Boundary("n".to_owned())).await.unwrap().unwrap();
+    let limit = ParcelLimit::with_bytes(3_000);
+    let step = RangeChange::StepMove { home: home.bucket, range_move: range_move.clone(), delivered: None, limit };
+    while !query::is_partial(&metadata.bucket_record(home).await.unwrap().unwrap(), "m") {
+        assert_eq!(metadata.commit_range(home.owner, step.clone()).await.unwrap(), Outcome::MoveStepped { more: true });
+        metadata.deliver_messages(home.owner, home.sibling(range_move.target).owner).await.unwrap();
+    }
+    assert_eq!(bucket.find("c").await.bucket.id, range_move.target);
+    assert_eq!(names_of_uploads(bucket, home).await, ["m", "p"]);
+    range_move
+}
+
+async fn names_of_uploads(bucket: &TestBucket, range: BucketSpace) -> Vec<String> {
+    let list = ListUploads { limit: 10, ..ListUploads::default() };
+    let read = move |view: &dyn MetadataView| list_uploads(view, range.owner, range.bucket, &list);
+    let page = bucket.cluster.metadata().read(Route::Owner(range.owner), read).await.unwrap();
+    page.uploads.into_iter().map(|upload| upload.key).collect()
+}
+
+/// Gives the bucket one lifecycle rule, as the service does.
+async fn set_rule(bucket: &TestBucket, expiration: Option<Expiration>, upload_days: Option<u32>) {
+    let rule = LifecycleRule {
+        id: "r".to_owned(),
+        enabled: true,
+        filter: LifecycleFilter::default(),
+        expiration,
+        noncurrent: None,
+        upload_days,
+        transitions: Vec::new(),
+    };
+    let home = bucket.home;
+    let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
+    let set = OwnerChange::SetLifecycle(SetLifecycle { bucket: home.bucket, lifecycle });
+    assert_eq!(bucket.commit(home, set).await, Outcome::Done);
+    let mark = SystemChange::MarkLifecycle { user: UserId::ROOT, bucket: home.bucket, has_changed: true };
+    assert_eq!(bucket.cluster.metadata().commit(Change::System(mark)).await.unwrap(), Outcome::Done);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_expire_in_the_target_of_a_split_that_waits_for_space() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let range_move = stalled_split(&nodes, &bucket, Pairs::new()).await;
+    let has_expired = async |key: &str| bucket.find(key).await.found.unwrap().kind == VersionKind::DeleteMarker;
+
+    set_rule(&bucket, Some(Expiration::Date(0)), None).await;
+    until("the object that has moved expires", async || has_expired("c").await).await;
+
+    set_free_bytes(&nodes, &bucket, FULL_FOR_OBJECTS).await;
+    bucket.cluster.metadata().stop_move(bucket.home, &range_move).await.unwrap();
+    timeout(PATIENCE, bucket.cluster.metadata().run_move(bucket.home, &range_move)).await.unwrap().unwrap();
+    until("the name that was partial expires", async || has_expired("m").await).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_expire_behind_one_of_a_partial_name() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    stalled_split(&nodes, &bucket, Pairs::new()).await;
+    set_rule(&bucket, None, Some(1)).await;
+    until("the other upload expires", async || names_of_uploads(&bucket, bucket.home).await == ["m"]).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abandoned_uploads_of_other_regions_are_aborted_behind_one_of_a_partial_name() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    stalled_split(&nodes, &bucket, UploadRecord::arrival_tags()).await;
+    bucket.cluster.metadata().abort_abandoned_replica_uploads(home.owner, home.bucket, Duration::ZERO).await.unwrap();
+    assert_eq!(names_of_uploads(&bucket, home).await, ["m"]);
     stop_all(nodes).await;
 }
