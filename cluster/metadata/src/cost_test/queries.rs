@@ -222,6 +222,7 @@ fn measure_buckets(bed: &mut Bed) {
     let locked = bucket::query::bucket_by_id(&bed.disk, owner, LOCKED).unwrap().unwrap();
     let (_, row) = replication::query::outbox(&bed.disk, main, DESTINATION, None, 1).unwrap().remove(0);
     let with_source = bucket::BucketRecord { source: Some(any()), ..bucket::BucketRecord::new(MAIN, String::new(), 0) };
+    let uploads = ListUploads { limit: PAGE, ..ListUploads::default() };
     measure! { bed, view, FLAT:
         bucket::query::bucket_name(view, "u001");
         bucket::query::key_of_name(view, UserId::ROOT, "u001");
@@ -246,7 +247,8 @@ fn measure_buckets(bed: &mut Bed) {
         upload::query::manifest(view, owner, MAIN, UPLOAD);
         upload::query::completed_upload(view, owner, MAIN, UPLOAD);
         upload::query::blob_is_referenced(view, any());
-        upload::query::list_uploads(view, owner, MAIN, &ListUploads { limit: PAGE, ..ListUploads::default() });
+        upload::query::list_uploads(view, owner, MAIN, &uploads);
+        bucket_range::query::available_uploads(view, main, &uploads);
         transition::query::find_work(view, &search);
         transition::query::survey(view, main);
         transition::query::queue_page(view, (main, transition::query::Lane::Moves), None, now_ms, PAGE);
