@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{FIRST, Nodes, SMALL, TestBucket, assert_written, stop_all};
+use super::{FIRST, Nodes, SMALL, TestBucket, assert_written, split_group, stop_all, three_nodes};
 use crate::client::Route;
 use crate::data::testing::test_nodes;
 use crate::error::ErrorKind;
-use crate::id::{RequestId, UploadId, UserId};
+use crate::id::{GroupId, NodeId, RequestId, UploadId, UserId};
 use crate::metadata::bucket::{BucketSetting, Versioning};
 use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove, query};
 use crate::metadata::command::{Change, Command};
@@ -33,9 +33,13 @@ const GLANCE: Duration = Duration::from_secs(1);
 const FULL_FOR_OBJECTS: u64 = 900 << 20;
 const FULL_FOR_REFERENCES: u64 = 600 << 20;
 
+fn report_free_bytes(nodes: &Nodes, node: NodeId, bytes: Option<u64>) {
+    *nodes.faults[&node].free_bytes.lock() = bytes;
+    nodes.on(node).engine().disk().health().refresh().unwrap();
+}
+
 async fn set_free_bytes(nodes: &Nodes, bucket: &TestBucket, bytes: u64) {
-    *nodes.faults[&FIRST].free_bytes.lock() = Some(bytes);
-    nodes.on(FIRST).engine().disk().health().refresh().unwrap();
+    report_free_bytes(nodes, FIRST, Some(bytes));
     let space = bucket.cluster.metadata().commit_range(bucket.home.owner, RangeChange::CheckSpace).await;
     assert_eq!(space.unwrap_err().kind(), ErrorKind::Full);
 }
@@ -107,6 +111,37 @@ async fn a_rename_between_ranges_leaves_the_space_for_deletes() {
     assert_eq!(bucket.cluster.metadata().commit(rename).await.unwrap_err().kind(), ErrorKind::Full);
     assert_eq!(bucket.get("z").await, SMALL);
     assert_eq!(bucket.find("a").await.found, None);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rename_is_refused_if_only_its_target_lacks_space() {
+    let nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let target = split_group(&nodes, bucket.split("m").await.owner).await;
+    let source = nodes.on(FIRST).placement().group_of(bucket.home.owner);
+    let term = |group: GroupId| nodes.on(FIRST).groups().find(group).unwrap().status().term;
+    let are_led_apart =
+        || nodes.leader_of(source).zip(nodes.leader_of(target)).is_some_and(|(one, other)| one != other);
+
+    // Only the leader's disk is checked, so an attempt during which a leader changes does not count.
+    for attempt in 0.. {
+        assert!(attempt < 10, "the leaders changed again and again");
+        bucket.put("a", &SMALL).await;
+        nodes.wait("the two groups have different leaders", are_led_apart).await;
+        let terms = [source, target].map(term);
+        let leader = nodes.wait_for_leader(target).await;
+        report_free_bytes(&nodes, leader, Some(FULL_FOR_REFERENCES));
+        let rename = Change::Owner { owner: bucket.home.owner, change: bucket.rename_change("a", "z") };
+        let renamed = bucket.cluster.metadata().commit(rename).await;
+        report_free_bytes(&nodes, leader, None);
+        if are_led_apart() && nodes.leader_of(target) == Some(leader) && [source, target].map(term) == terms {
+            assert_eq!(renamed.unwrap_err().kind(), ErrorKind::Full);
+            break;
+        }
+    }
+    assert_eq!(bucket.get("a").await, SMALL);
     stop_all(nodes).await;
 }
 
