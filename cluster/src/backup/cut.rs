@@ -276,7 +276,7 @@ mod tests {
     /// A key has no link until it has sent or received a message.
     fn facts(acknowledged: u64, received: u64, sent: u64) -> Facts {
         let links = [
-            ((SENDER, RECEIVER), LinkRecord { sent, acknowledged, received: 0 }),
+            ((SENDER, RECEIVER), LinkRecord { sent, acknowledged, ..LinkRecord::default() }),
             ((RECEIVER, SENDER), LinkRecord { received, ..LinkRecord::default() }),
         ];
         let links = links.into_iter().filter(|(_, link)| *link != LinkRecord::default()).collect();

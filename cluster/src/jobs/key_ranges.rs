@@ -112,12 +112,12 @@ impl Divided {
         Ok(Self { maps: query::maps(view)?, keys: keys.collect::<Result<_>>()? })
     }
 
-    /// Returns the ranges under some keys of one user.
+    /// Returns the ranges under some keys of one user, including the targets of splits.
     fn ranges_in(&self, keys: RangeRecord) -> Vec<BucketSpace> {
         let mut ranges = Vec::new();
         for (user, _, map) in &self.maps {
             if spread::window(user.owner_key()).contains(keys.first) {
-                ranges.extend(map.ranges.iter().map(|range| BucketSpace::for_user(*user, range.id)));
+                ranges.extend(map.ids().into_iter().map(|id| BucketSpace::for_user(*user, id)));
             }
         }
         ranges.retain(|range| keys.contains(range.owner));
@@ -321,6 +321,7 @@ fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace]
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::bucket_range::{Edge, Goal};
 
     fn deliveries(numbers: std::ops::Range<usize>) -> Vec<Task> {
         numbers.map(|to| Task::Deliver { from: OwnerKey(1), to: OwnerKey(to as u64) }).collect()
@@ -351,6 +352,17 @@ mod tests {
         assert_eq!(schedule.set_due(BTreeSet::from([all[0], last])), []);
         assert_eq!(schedule.finish(all[0]), Some(last));
         assert_eq!(schedule.finish(all[1]), None);
+    }
+
+    #[test]
+    fn the_target_of_an_unfinished_split_is_searched_for_locks() {
+        let source = BucketId(1);
+        let target = BucketId::spread(1);
+        let split = RangeMove { epoch: 1, source, target, edge: Edge::Upper, goal: Goal::Entries(1) };
+        let map = RangeMapRecord { moves: vec![split], ..RangeMapRecord::whole(source) };
+        let divided = Divided { maps: vec![(UserId::ROOT, source, map)], keys: Vec::new() };
+        let target = BucketSpace::for_user(UserId::ROOT, target);
+        assert_eq!(divided.ranges_in(RangeRecord { first: target.owner, last: target.owner }), [target]);
     }
 
     #[test]

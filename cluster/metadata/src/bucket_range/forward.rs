@@ -69,6 +69,12 @@ pub struct ForwardedWrite {
     renamed: Option<(BucketId, String)>,
 }
 
+impl ForwardedWrite {
+    pub(super) fn is_rename(&self) -> bool {
+        self.renamed.is_some()
+    }
+}
+
 /// The decision about the target of a rename.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct RenameResult {
@@ -260,13 +266,13 @@ pub(super) fn receive(
     is_abandoned: bool,
 ) -> Decision<()> {
     let ForwardedWrite { id, bytes, .. } = write;
+    // The retry of a rename waits for the lock on its source, so it cannot overtake the first attempt.
+    let may_be_overtaken = is_abandoned && !write.is_rename();
     let content = cargo::unload(draft, BucketSpace::new(owner, write.bucket), write.cargo)?;
     let mut change = decode(&write.change)?;
     if let Some(new) = change.new_content_mut() {
         *new = NewContent { bytes, content: content.clone(), ..NewContent::empty() };
     }
-    // The retry of a rename waits for the lock on its source, so it cannot overtake the first attempt.
-    let may_be_overtaken = is_abandoned && write.renamed.is_none();
     let decided = if may_be_overtaken || draft.earliest_ms > write.deadline_ms {
         Err(Refusal::RangeBusy)
     } else {

@@ -24,12 +24,16 @@ const ACKNOWLEDGED_MAX: u64 = 2_000;
 
 /// The numbers of the last messages between a key and one other key. Messages are numbered from 1. The record outlives
 /// its ranges, because a delivery may be repeated later.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Record)]
 #[record("link record")]
 pub struct LinkRecord {
     pub sent: u64,
     pub acknowledged: u64,
     pub received: u64,
+    /// The last received message that was a parcel or a step of a rename. A listing must see both ranges on the same
+    /// side of such a message.
+    #[since(level = 4)]
+    pub received_names: u64,
 }
 
 impl LinkRecord {
@@ -60,6 +64,17 @@ pub enum Message {
     Renamed(RenameResult),
     #[tag(6)]
     Nameless { bucket: BucketId, rows: Vec<NamelessRow> },
+}
+
+impl Message {
+    /// Returns whether the message takes a name away from one range, and gives it or its object to the other.
+    fn moves_names(&self) -> bool {
+        match self {
+            Self::Parcel(_) | Self::Renamed(_) => true,
+            Self::Write(write) => write.is_rename(),
+            Self::Settings { .. } | Self::Loans(_) | Self::Nameless { .. } => false,
+        }
+    }
 }
 
 impl MessageRecord {
@@ -111,7 +126,7 @@ pub(super) fn deliver(
     messages: &[Bytes],
     are_abandoned: bool,
 ) -> Decision<Outcome> {
-    let mut received = query::link(draft.view(), owner, from)?.received;
+    let LinkRecord { mut received, mut received_names, .. } = query::link(draft.view(), owner, from)?;
     // A number is skipped only if a recovery without a majority has lost messages here. Waiting would not help then.
     for (number, message) in (first..).zip(messages) {
         if number <= received {
@@ -123,11 +138,14 @@ pub(super) fn deliver(
         // An error would stop the group.
         let record = MessageRecord::from_bytes(message).map_err(|_| Refusal::InvalidMove)?;
         draft.observe_clock(record.clock);
+        if record.message.moves_names() {
+            received_names = number;
+        }
         receive(draft, owner, from, record.message, are_abandoned)?;
         received = number;
     }
     // Read again, because a message may have been answered.
-    let link = LinkRecord { received, ..query::link(draft.view(), owner, from)? };
+    let link = LinkRecord { received, received_names, ..query::link(draft.view(), owner, from)? };
     draft.put(OwnerSpace(owner).link(from), &link);
     Ok(Outcome::Delivered { through: received })
 }

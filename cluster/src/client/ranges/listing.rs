@@ -84,7 +84,7 @@ impl MetadataClient {
                 return Ok(Attempt::Page(Some(part.page)));
             }
             let is_ahead = |(peer, link): &(OwnerKey, LinkRecord)| {
-                earlier.get(peer).is_some_and(|links| link.received > link_to(links, owner).sent)
+                earlier.get(peer).is_some_and(|links| link.received_names > link_to(links, owner).sent)
             };
             // A range is read twice if it has gained names, and a rename within it needs no message.
             if part.has_lock || earlier.contains_key(&owner) || part.links.iter().any(is_ahead) {
@@ -114,8 +114,8 @@ impl MetadataClient {
         }
     }
 
-    /// Returns whether a message that a range has sent since it was read may have had an effect on another range of
-    /// the page, by way of a range outside it. That happens if the target of a rename moves on.
+    /// Returns whether a parcel or a rename that a range has sent since it was read may have had an effect on another
+    /// range of the page, by way of a range outside it. That happens if the target of a rename moves on.
     async fn may_have_sent_indirectly(&self, page_ranges: &BTreeMap<OwnerKey, Links>) -> Result<bool> {
         for (&owner, before) in page_ranges {
             for (peer, link) in self.current_links(owner).await? {
@@ -124,7 +124,8 @@ impl MetadataClient {
                     continue;
                 }
                 let onward = self.current_links(peer).await?;
-                if link_to(&onward, owner).received > sent_before && onward.iter().any(|(_, link)| link.sent > 0) {
+                let has_received = link_to(&onward, owner).received_names > sent_before;
+                if has_received && onward.iter().any(|(_, link)| link.sent > 0) {
                     return Ok(true);
                 }
             }

@@ -2,6 +2,7 @@
 //! the bucket that the tests use. The simulation covers the same code under faults.
 
 mod full_disk;
+mod listings;
 mod lost_group;
 mod recovery;
 mod removal;

@@ -1,4 +1,4 @@
-//! Reads, listings, deletes and settings reach the ranges that they concern, whatever map the node has cached.
+//! Reads, deletes and settings reach the ranges that they concern, whatever map the node has cached.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -7,14 +7,12 @@ use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 use super::{ALL, Nodes, SMALL, TestBucket, assert_written, delete_of, large, split_group, stop_all, three_nodes};
-use crate::error::ErrorKind;
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::bucket::{BucketRecord, BucketSetting, Versioning};
 use crate::metadata::bucket_range::{Edge, Goal};
 use crate::metadata::object::command::{DeleteObject, WriteCondition};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
-use crate::metadata::upload::query::{ListUploads, UploadPage, list_uploads};
 use crate::metadata::view::MetadataView;
 use crate::testing::until;
 
@@ -98,35 +96,6 @@ async fn the_names_of_other_ranges_are_served_while_the_home_is_unavailable() {
     };
     tokio::join!(serve(&bucket, "w"), serve(&with_old_map, "x"), serve(&without_map, "y"));
     assert_eq!(without_map.list("n").await.unwrap(), ["n"]);
-    stop_all(nodes).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_listing_fails_rather_than_skips_an_unavailable_range() {
-    let nodes = three_nodes().await;
-    let bucket = TestBucket::create(&nodes).await;
-    for key in ["a", "z"] {
-        bucket.put(key, &SMALL).await;
-    }
-    let child = split_group(&nodes, bucket.split("m").await.owner).await;
-    assert_eq!(bucket.list("").await.unwrap(), ["a", "z"]);
-
-    for node in ALL {
-        nodes.on(node).groups().find(child).unwrap().stop().await;
-    }
-    // The last leader may answer for as long as its lease lasts.
-    until("the listing fails", async || match bucket.list("").await {
-        Ok(keys) => {
-            assert_eq!(keys, ["a", "z"]);
-            false
-        }
-        Err(error) => {
-            assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-            true
-        }
-    })
-    .await;
-    assert_eq!(bucket.list("a").await.unwrap(), ["a"], "this page does not need the upper range");
     stop_all(nodes).await;
 }
 
@@ -217,28 +186,6 @@ async fn a_read_of_all_ranges_keeps_no_answer_with_older_settings_than_the_home_
     };
     let all = bucket.cluster.metadata().read_ranges(bucket.home, query).await.unwrap().unwrap();
     assert_eq!(all.ranges.iter().map(|range| range.found).collect::<Vec<_>>(), [Versioning::Enabled; 4]);
-    stop_all(nodes).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn copies_between_ranges_do_not_hold_up_a_listing_of_uploads() {
-    let nodes = Nodes::bootstrap().await;
-    let bucket = TestBucket::create(&nodes).await;
-    bucket.put("a", &SMALL).await;
-    bucket.split("m").await;
-    let copier = bucket.through(&bucket.cluster);
-    let runtime = Handle::current();
-    // Whenever the lower range has been read, it sends a copy to the upper range.
-    let query = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord, list: &ListUploads| {
-        if range.is_home() {
-            assert_written(&block_in_place(|| runtime.block_on(copier.copy("a", "z"))));
-        }
-        list_uploads(view, owner, range.id, list)
-    };
-    let list = ListUploads { limit: 1000, ..ListUploads::default() };
-    let page = bucket.cluster.metadata().list_ranges(bucket.by_name(), list, query).await;
-    assert_eq!(page.unwrap(), Some(UploadPage::default()));
-    assert_eq!(bucket.list("").await.unwrap(), ["a", "z"]);
     stop_all(nodes).await;
 }
 
