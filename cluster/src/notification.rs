@@ -25,9 +25,10 @@ use tokio_util::task::AbortOnDropHandle;
 pub use self::backlog::Backlog;
 use self::pass::Pass;
 use crate::client::{MetadataClient, Route};
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::id::{OwnerKey, UserId};
 use crate::metadata::command::Change;
+use crate::metadata::key::OwnerSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::notification::{self, EventCounts, EventRecord, NotificationTargetRecord, SettleEvents};
 use crate::metadata::owner_change::OwnerChange;
@@ -48,6 +49,8 @@ const SENDS_PER_PAGE_MAX: usize = 16;
 const SENDS_PER_TARGET_MAX: usize = 64;
 /// Number of pages that this node holds in memory for one target. Even with one key in each, they use all its sends.
 const PAGES_PER_TARGET_MAX: usize = SENDS_PER_TARGET_MAX;
+/// Interval in which a page that a broker has not confirmed yet is compared with its queue.
+const PUBLISH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause after a page that was not accepted completely. It doubles while nothing is accepted.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
@@ -141,10 +144,17 @@ type EventQueueId = (UserId, String, OwnerKey);
 pub struct PageResult {
     /// The clocks of the events that were accepted.
     pub clocks: Vec<u64>,
-    /// Why some events were not accepted. Empty if all were.
+    /// Why some events were not accepted. Empty if all that were sent were accepted.
     pub problem: String,
     /// Whether the problem holds for all events, so that it is useless to try later ones.
     pub is_unavailable: bool,
+}
+
+impl PageResult {
+    /// Returns the result of a page that was ended for a reason which says nothing about the target.
+    fn interrupted(clocks: Vec<u64>) -> Self {
+        Self { clocks, problem: String::new(), is_unavailable: true }
+    }
 }
 
 impl NotificationSender {
@@ -279,7 +289,8 @@ impl NotificationSender {
                 let why = &result.problem;
                 tracing::warn!(name = queue.1, why, "a notification target does not accept events; they wait");
             }
-            let problem = if has_failed || !front.holds_keys() { result.problem } else { known_problem.clone() };
+            let has_recovered = !result.is_unavailable && !front.holds_keys();
+            let problem = if has_failed || has_recovered { result.problem } else { known_problem.clone() };
             if has_progress || problem != known_problem {
                 self.settle(queue, result.clocks, problem.clone()).await?;
             }
@@ -303,7 +314,8 @@ impl NotificationSender {
     }
 
     /// Sends the next page of a pass. Returns `None` at the end of the queue.
-    async fn send_page(&self, (user, target, owner): &EventQueueId, pass: &mut Pass) -> Result<Option<PageResult>> {
+    async fn send_page(&self, queue: &EventQueueId, pass: &mut Pass) -> Result<Option<PageResult>> {
+        let (user, target, owner) = queue;
         let state = self.target_state(target);
         let _permit = state.pages.acquire().await;
         let user = *user;
@@ -319,21 +331,68 @@ impl NotificationSender {
         state.event_bytes.store((bytes / rows.len()) as u64, Ordering::Relaxed);
         let mut events: Vec<Event> = rows.into_iter().map(|(clock, record)| Event { user, clock, record }).collect();
         let page = pass.select(&mut events);
-        let result = if events.is_empty() { PageResult::default() } else { self.deliver(target, events).await? };
+        let result = if events.is_empty() { PageResult::default() } else { self.deliver(queue, events).await? };
         pass.advance(&page, &result);
         Ok(Some(result))
     }
 
-    async fn deliver(&self, name: &str, events: Vec<Event>) -> Result<PageResult> {
+    async fn deliver(&self, (_, name, owner): &EventQueueId, events: Vec<Event>) -> Result<PageResult> {
         // Read the target after its events: it is recorded before a rule can refer to it, so if it is missing, it was
         // removed.
-        let wanted = name.to_owned();
+        let wanted = name.clone();
         let read = move |view: &dyn MetadataView| notification::query::notification_target(view, &wanted);
-        Ok(match self.metadata.read(Route::System, read).await? {
-            Some(target) if notification::is_broker_id(name) => self.link.publish(Arc::new(target), events).await,
-            Some(target) => self.send(Arc::new(target), events).await,
-            None => self.discard(name, &events),
+        let Some(target) = self.metadata.read(Route::System, read).await? else {
+            return Ok(self.discard(name, &events));
+        };
+        let are_queued = |clocks| self.are_queued(*owner, name, clocks);
+        Ok(if notification::is_broker_id(name) {
+            self.publish(Arc::new(target), events, are_queued).await
+        } else {
+            self.send(Arc::new(target), events, are_queued).await
         })
+    }
+
+    /// Returns whether the events are all still in their queue. Fails if this node no longer leads the group.
+    ///
+    /// A page can take minutes. Meanwhile a new leader, or the range to which a key has moved, may send the same events
+    /// and later ones, which those of the page must not follow.
+    async fn are_queued(&self, owner: OwnerKey, target: &str, clocks: Vec<u64>) -> Result<bool> {
+        if !self.metadata.leads(owner) {
+            return Err(Error::new(ErrorKind::NotLeader, "another disk leads the group of the events"));
+        }
+        let keys: Vec<Vec<u8>> = clocks.into_iter().map(|clock| OwnerSpace(owner).event(target, clock)).collect();
+        let read = move |view: &dyn MetadataView| {
+            for key in &keys {
+                if view.get(key)?.is_none() {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        self.metadata.read(Route::Owner(owner), read).await
+    }
+
+    /// Sends a page to a broker, and cancels that once `are_queued` does not confirm it.
+    async fn publish<F: Future<Output = Result<bool>>>(
+        &self,
+        target: Arc<NotificationTargetRecord>,
+        events: Vec<Event>,
+        are_queued: impl Fn(Vec<u64>) -> F,
+    ) -> PageResult {
+        let clocks: Vec<u64> = events.iter().map(|event| event.clock).collect();
+        let outdated = async {
+            loop {
+                tokio::time::sleep(PUBLISH_CHECK_INTERVAL).await;
+                if !matches!(are_queued(clocks.clone()).await, Ok(true)) {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = self.link.publish(target, events) => result,
+            () = outdated => PageResult::interrupted(Vec::new()),
+        }
     }
 
     /// Gives up the events of a removed target, and logs a warning each time their number has doubled.
@@ -352,7 +411,13 @@ impl NotificationSender {
         PageResult { clocks: events.iter().map(|event| event.clock).collect(), ..PageResult::default() }
     }
 
-    async fn send(&self, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> PageResult {
+    /// Sends a page to a webhook. Each event is checked with `are_queued` just before it is sent.
+    async fn send<F: Future<Output = Result<bool>>>(
+        &self,
+        target: Arc<NotificationTargetRecord>,
+        events: Vec<Event>,
+        are_queued: impl Fn(Vec<u64>) -> F,
+    ) -> PageResult {
         let mut keys: BTreeMap<(String, String), Vec<Event>> = BTreeMap::new();
         for event in events {
             keys.entry((event.record.bucket.clone(), event.record.key.clone())).or_default().push(event);
@@ -370,6 +435,15 @@ impl NotificationSender {
                     break;
                 }
                 let clock = event.clock;
+                match are_queued(vec![clock]).await {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(error) => {
+                        tracing::debug!(%error, "the rest of a page of events is not sent");
+                        is_unavailable.store(true, Ordering::Relaxed);
+                        return PageResult::interrupted(clocks);
+                    }
+                }
                 let problem = match self.link.send(target.clone(), event).await {
                     Ok(()) => {
                         clocks.push(clock);

@@ -40,6 +40,7 @@ use crate::testing::{TestEngine, initialize, new_node, put_object};
 
 mod canary_test;
 mod divided_bucket_test;
+mod events_test;
 mod full_disks_test;
 mod held_view_test;
 mod recent_reads_test;

@@ -11,6 +11,8 @@ use futures::future::join_all;
 use super::*;
 use crate::cluster::Cluster;
 use crate::id::BucketId;
+use crate::metadata::bucket_range::{Edge, Goal};
+use crate::metadata::key::BucketSpace;
 use crate::metadata::notification::{
     self, EventCounts, EventKind, NotificationRecord, NotificationRule, SetNotifications,
 };
@@ -28,6 +30,8 @@ struct Receivers {
     mute_targets: Mutex<HashSet<String>>,
     /// The error with which a target responds to every call, and how often the target was called.
     answers: Mutex<HashMap<String, (DeliveryError, usize)>>,
+    /// No event is answered while this is locked.
+    gate: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl NotificationLink for Receivers {
@@ -50,7 +54,7 @@ impl NotificationLink for Receivers {
             self.taken.lock().push(format!("{} {}", target.name, event.record.key));
             Ok(())
         };
-        async { told }.boxed()
+        self.gate.clone().lock_owned().map(|_| told).boxed()
     }
 
     fn publish(&self, _: Arc<NotificationTargetRecord>, _: Vec<Event>) -> BoxFuture<'_, PageResult> {
@@ -219,15 +223,58 @@ async fn an_unresponsive_target_holds_no_more_connections_for_more_owners() {
     let target = |name: &str| {
         Arc::new(NotificationTargetRecord { name: name.to_owned(), url: String::new(), sealed_token: Bytes::new() })
     };
+    let are_queued = |_| ready(Ok(true));
     let owners = 1..=100;
-    let mut told = join_all(owners.map(|user| sender.send(target("mute"), events_of(UserId(user)))));
+    let mut told = join_all(owners.map(|user| sender.send(target("mute"), events_of(UserId(user)), are_queued)));
     // A single poll does not start all calls.
     for _ in 0..1000 {
         assert!(futures::poll!(&mut told).is_pending());
         tokio::task::yield_now().await;
     }
     assert_eq!(receivers.called.load(Ordering::Relaxed), SENDS_PER_TARGET_MAX);
-    assert_eq!(sender.send(target("other"), events_of(UserId(1))).await.clocks.len(), SENDS_PER_PAGE_MAX);
+    assert_eq!(sender.send(target("other"), events_of(UserId(1)), are_queued).await.clocks.len(), SENDS_PER_PAGE_MAX);
+}
+
+/// Queues three events of the key `left/z`, and runs `disturb` while the first is being sent. Returns how many of them
+/// that page has sent.
+async fn sent_around(cluster: &Cluster, bucket: BucketId, disturb: impl AsyncFnOnce()) -> usize {
+    put(cluster, bucket, &["left/z"; 3]).await;
+    let receivers = Arc::new(Receivers::default());
+    let gate = receivers.gate.lock().await;
+    let sender = NotificationSender::new(cluster.metadata(), receivers.clone());
+    let queue = (UserId::ROOT, "left".to_owned(), UserId::ROOT.owner_key());
+    let page = tokio::spawn(async move { sender.send_page(&queue, &mut Pass::default()).await });
+    until("the first event", async || receivers.has("left left/z")).await;
+    disturb().await;
+    drop(gate);
+    let result = page.await.expect("ends").expect("reads").expect("has events");
+    assert_eq!(result.problem, "", "the target is not to blame");
+    assert_eq!(result.clocks.len(), receivers.called.load(Ordering::Relaxed));
+    result.clocks.len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_leaves_out_the_events_of_a_key_that_has_moved_to_another_range() {
+    let engine = TestEngine::new();
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
+    let metadata = cluster.metadata();
+    until("key ranges", async || metadata.level() >= OwnerChange::KEY_RANGES_LEVEL).await;
+    let split = async || {
+        let home = BucketSpace::for_user(UserId::ROOT, bucket);
+        let begun = metadata.begin_move(home, Edge::Upper, Goal::Boundary("left/m".to_owned())).await;
+        metadata.run_move(home, &begun.expect("commits").expect("begins")).await.expect("moves");
+    };
+    assert_eq!(sent_around(&cluster, bucket, split).await, 1);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_ends_when_its_group_stops() {
+    let engine = TestEngine::new();
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
+    let group = cluster.groups().find(cluster.placement().group_of(UserId::ROOT.owner_key())).expect("runs");
+    assert_eq!(sent_around(&cluster, bucket, async || group.stop().await).await, 1);
+    cluster.stop().await;
 }
 
 /// Returns as many events as are sent at once, each for another key.
