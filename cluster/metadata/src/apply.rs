@@ -391,6 +391,9 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
         OwnerChange::ChangeMarks { bucket, change } => replication::apply::change_marks(draft, owner, *bucket, change),
         OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
         OwnerChange::SettleMirror(settle) => replication::apply::mirror::settle(draft, owner, settle),
+        OwnerChange::RequeueMirrorKey { bucket, destination, key, foreign } => {
+            replication::apply::mirror::requeue(draft, owner, *bucket, *destination, key, *foreign)
+        }
         OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
         OwnerChange::MirrorBucket { mirror, policy_level } => {
             region::accounts::mirror_bucket(draft, owner, mirror, *policy_level)

@@ -333,6 +333,7 @@ static TABLE: &[Row] = &[
             "SetReplicaTags.key",
             "SetReplicaAlias.key",
             "SetReplicaClass.key",
+            "RequeueMirrorKey.key",
             "RestoreObject.key",
             "QueuedVersion.key",
             "ExpireRestore.key",

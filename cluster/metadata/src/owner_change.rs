@@ -22,7 +22,7 @@ use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, Versi
 use crate::region::MirrorBucket;
 use crate::replication::marks::MarkChange;
 use crate::replication::mirror::SettleMirror;
-use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
+use crate::replication::{DestinationId, PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
 use crate::source::{AdoptVersion, ForgetVersion};
 use crate::storage_class::StorageClass;
 use crate::transition::{MoveStep, RestoreObject};
@@ -233,6 +233,11 @@ pub enum OwnerChange {
     #[tag(106, level = 4)]
     #[effects(regions = Local, quota = Free)]
     SettleMirror(SettleMirror),
+    /// Queues an object for a mirror again, because its copy may have been overwritten. `foreign` is the version of another
+    /// key whose stamp the copy has, and which may be replaced although it is newer.
+    #[tag(107, level = 4)]
+    #[effects(regions = Local, quota = Free)]
+    RequeueMirrorKey { bucket: BucketId, destination: DestinationId, key: String, foreign: Option<VersionId> },
     #[tag(33, level = 1)]
     #[effects(regions = Sent, quota = Free)]
     RefillOutbox { bucket: BucketId, refill: RefillOutbox },

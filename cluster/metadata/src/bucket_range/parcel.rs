@@ -177,6 +177,8 @@ fn count_queued(bucket: &mut BucketDraft<'_, '_>, key: &Key, value: &[u8], sign:
             let bytes = signed(OutboxRecord::from_bytes(value)?.bytes);
             bucket.update_outbox_counts(*destination, |counts| {
                 counts.rows = counts.rows.saturating_add_signed(sign);
+                // The peak moves along, or the row would count as progress.
+                counts.rows_max = counts.rows_max.saturating_add_signed(sign);
                 counts.bytes = counts.bytes.saturating_add_signed(sign * bytes);
             })
         }

@@ -54,6 +54,7 @@ impl OwnerChange {
             Self::RestoreObject(restore) => Scope::Name { bucket: restore.bucket, name: &restore.key },
             Self::SetObjectAcl { bucket, key, .. }
             | Self::SetReplicaClass { bucket, key, .. }
+            | Self::RequeueMirrorKey { bucket, key, .. }
             | Self::ImportMarker { bucket, key, .. }
             | Self::SetObjectTags { bucket, key, .. }
             | Self::SetRetention { bucket, key, .. }
@@ -119,6 +120,7 @@ impl OwnerChange {
             Self::RestoreObject(restore) => &mut restore.bucket,
             Self::SetObjectAcl { bucket, .. }
             | Self::SetReplicaClass { bucket, .. }
+            | Self::RequeueMirrorKey { bucket, .. }
             | Self::ImportMarker { bucket, .. }
             | Self::SetObjectTags { bucket, .. }
             | Self::SetRetention { bucket, .. }

@@ -329,6 +329,7 @@ fn replication(bed: &mut Bed) {
     let results = vec![replication::mirror::MirrorResult::KeyChecked { due: 1, is_current: false }];
     let settle = replication::mirror::SettleMirror { bucket, destination, results, refusal: None };
     bed.linear(OwnerChange::SettleMirror(settle));
+    bed.flat(OwnerChange::RequeueMirrorKey { bucket, destination, key: key(), foreign: None });
     bed.flat(set_notifications());
     let clocks = vec![notification::query::events(&bed.disk, owner(), TARGET, 1).unwrap()[0].0];
     bed.flat(OwnerChange::SettleEvents(SettleEvents { target: TARGET.to_owned(), clocks, problem: String::new() }));

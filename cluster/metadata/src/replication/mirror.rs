@@ -48,7 +48,8 @@ pub struct MirrorKeyRecord {
     pub row: Option<u64>,
     /// The clock of the last change.
     pub changed: u64,
-    /// The newest version that these changes have deleted or hidden, or `NO_VERSION`.
+    /// The newest version that these changes have deleted or hidden, or that another key has written over this one at
+    /// the remote, or `NO_VERSION`.
     pub removed: VersionId,
     /// The size of the largest version that the row has named.
     pub bytes_max: u64,

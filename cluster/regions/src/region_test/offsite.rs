@@ -15,8 +15,8 @@ use onggi_metadata::object::external::{ExternalContent, ImportedObject, Imported
 use onggi_metadata::object::import::{Origin, OriginId};
 use onggi_metadata::object::{Pairs, StorageClass};
 use onggi_metadata::outcome::Refusal;
-use onggi_metadata::replication::mirror::{self, Checks, MirrorRecord, MirrorResult, SettleMirror};
-use onggi_metadata::replication::{DestinationId, OutboxCounts, RefillOutbox, Settlement};
+use onggi_metadata::replication::mirror::{self, MirrorRecord};
+use onggi_metadata::replication::{DestinationId, OutboxCounts, RefillOutbox};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -140,6 +140,13 @@ impl Mirrored {
             is_refilling |= resync.is_some();
         }
         (sum, is_refilling)
+    }
+
+    /// Moves the names of the home from `boundary` on into a new key range.
+    async fn split(&self, boundary: &str) {
+        let metadata = self.region.cluster.metadata();
+        let begun = metadata.begin_move(self.space(), Edge::Upper, Goal::Boundary(boundary.to_owned())).await;
+        metadata.run_move(self.space(), &begun.expect("commits").expect("begins")).await.expect("moves");
     }
 
     async fn drained(&self) {
@@ -452,10 +459,7 @@ async fn rows_and_checks_move_with_their_names() {
     mirrored.remote.remove("x");
     mirrored.delete("y", VersionSelector::Latest).await;
     mirrored.put("z", 20).await;
-    let metadata = mirrored.region.cluster.metadata();
-    let goal = Goal::Boundary("m".to_owned());
-    let range_move = metadata.begin_move(mirrored.space(), Edge::Upper, goal).await.expect("commits").expect("begins");
-    metadata.run_move(mirrored.space(), &range_move).await.expect("moves");
+    mirrored.split("m").await;
     mirrored.put("w", 10).await;
     mirrored.remote.set_faults(Faults::default());
     let local = mirrored.local().await;
@@ -473,10 +477,7 @@ async fn a_move_ahead_of_the_first_walk_sends_no_deleted_object() {
     }
     mirrored.delete("x", VersionSelector::Latest).await;
     mirrored.set_rule(false).await;
-    let metadata = mirrored.region.cluster.metadata();
-    let goal = Goal::Boundary("m".to_owned());
-    let range_move = metadata.begin_move(mirrored.space(), Edge::Upper, goal).await.expect("commits").expect("begins");
-    metadata.run_move(mirrored.space(), &range_move).await.expect("moves");
+    mirrored.split("m").await;
     assert_eq!(mirrored.counts().await.0.rows, 1, "only the latest version of y waits");
     mirrored.region.begin_to_send(Arc::new(NoRegions));
     mirrored.drained().await;
@@ -530,27 +531,5 @@ async fn a_key_that_is_deleted_while_it_waits_is_checked_even_if_deletes_do_not_
     let read = move |view: &dyn MetadataView| mirror::checks(view, space, ID, None, 10);
     let checks = mirrored.region.cluster.metadata().read(Route::Owner(owner()), read).await.expect("reads");
     assert_eq!(checks.iter().map(|(_, check)| check.key.as_str()).collect::<Vec<_>>(), ["k"]);
-    mirrored.region.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_object_that_a_rewritten_key_may_have_replaced_is_sent_again() {
-    let mirrored = Mirrored::new(PLAIN, 0).await;
-    mirrored.set_rule(true).await;
-    for key in ["a/b", "/a//b", "c//d"] {
-        mirrored.put(key, 1).await;
-    }
-    let space = mirrored.space();
-    let metadata = mirrored.region.cluster.metadata();
-    let read = move |view: &dyn MetadataView| replication::query::outbox(view, space, ID, None, 10);
-    let mut results = Vec::new();
-    for (clock, row) in metadata.read(Route::Owner(owner()), read).await.expect("reads") {
-        let result = if row.key == "a/b" { Settlement::Delivered } else { Settlement::GivenUp { reason: row.key } };
-        results.push(MirrorResult::RowSettled { clock, changed: clock, result, checks: Checks::Nothing });
-    }
-    let settle = SettleMirror { bucket: PLAIN, destination: ID, results, refusal: None };
-    mirrored.region.change(OwnerChange::SettleMirror(settle)).await;
-    let rows = metadata.read(Route::Owner(owner()), read).await.expect("reads");
-    assert_eq!(rows.iter().map(|(_, row)| row.key.as_str()).collect::<Vec<_>>(), ["a/b"]);
     mirrored.region.stop().await;
 }

@@ -7,7 +7,7 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket_range::query::{holds, is_partial};
 use crate::error::Result;
-use crate::id::{OwnerKey, VersionId};
+use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::key::SystemSpace;
 use crate::object::command::VersionSelector;
 use crate::object::{self, VersionKind, VersionRecord};
@@ -293,9 +293,6 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleMirr
                         bucket.replace_in_place(&key, &version)?;
                     }
                 }
-                if matches!(result, Settlement::GivenUp { .. }) {
-                    enqueue_namesake(&mut bucket, destination, &key)?;
-                }
                 if *checks != Checks::Nothing {
                     let has_uploads = *checks == Checks::ObjectAndUploads;
                     bucket.schedule_check(destination, &MirrorCheckRecord { key, step: 0, has_uploads, newest })?;
@@ -322,17 +319,20 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleMirr
     Ok(Outcome::Done)
 }
 
-/// Adds a row for the object that a failed key may have overwritten: some stores write `/a//b` and `a\b` to `a/b`.
-fn enqueue_namesake(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, key: &str) -> Result<()> {
-    let mut path = key.split(['/', '\\']).filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/");
-    if key.ends_with(['/', '\\']) {
-        path.push('/');
+/// Adds a row for an object. An absent key gets none, because the remote may have an object that is not ours to delete.
+pub(crate) fn requeue(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    destination: DestinationId,
+    key: &str,
+    foreign: Option<VersionId>,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    if bucket.is_mirror(destination) && bucket.object(key)?.is_some() {
+        bucket.enqueue_again(destination, key, foreign.unwrap_or(NO_VERSION))?;
     }
-    let is_held = holds(bucket.draft.view(), bucket.space.owner, &bucket.record, &path)?;
-    if path != key && is_held && !is_partial(&bucket.record, &path) && bucket.object(&path)?.is_some() {
-        bucket.enqueue_again(destination, &path, NO_VERSION)?;
-    }
-    Ok(())
+    Ok(Outcome::Done)
 }
 
 /// Returns the key of the row and the newest version that it was about, if the row was settled now.

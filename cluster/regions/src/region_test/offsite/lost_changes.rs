@@ -1,5 +1,5 @@
-//! Tests the ways in which a mirror could lose an object or a delete: a restore, lifecycle, a deleted bucket, and a
-//! request that is still on its way.
+//! Tests the ways in which a mirror could lose an object or a delete: a restore, lifecycle, a deleted bucket, a
+//! request that is still on its way, and a remote that rewrites keys.
 
 use onggi_cluster::remote::memory::Faults;
 use onggi_cluster::remote::{PutOptions, RemoteBody, RemoteStore};
@@ -16,7 +16,10 @@ use crate::region_test::*;
 impl Mirrored {
     /// Gives the remote what a cluster would have sent after the backup from which this one was restored.
     async fn put_newer_at_remote(&self, key: &str) {
-        let stamp = VersionId::new(self.versions(key).await[0].clock() + 1, 0);
+        self.put_at_remote(key, VersionId::new(self.versions(key).await[0].clock() + 1, 0)).await;
+    }
+
+    async fn put_at_remote(&self, key: &str, stamp: VersionId) {
         let user_metadata = vec![("onggi-version".to_owned(), stamp.to_string())];
         let headers = ObjectHeaders { user_metadata, ..ObjectHeaders::default() };
         let options = PutOptions { headers, ..PutOptions::default() };
@@ -29,6 +32,12 @@ impl Mirrored {
             self.region.change(OwnerChange::RefillOutbox { bucket: self.bucket, refill }).await;
         }
         self.drained().await;
+    }
+
+    async fn requeue(&self, key: &str) {
+        let requeue =
+            OwnerChange::RequeueMirrorKey { bucket: self.bucket, destination: ID, key: key.to_owned(), foreign: None };
+        self.region.change(requeue).await;
     }
 
     async fn expire(&self, key: &str) {
@@ -204,5 +213,36 @@ async fn a_remote_that_takes_no_short_signatures_gets_ordinary_ones() {
     }
     mirrored.delete("0/0", VersionSelector::Latest).await;
     mirrored.assert_equal().await;
+    mirrored.region.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_a_rewritten_key_may_have_replaced_is_sent_again_from_any_range() {
+    let mirrored = Mirrored::new(PLAIN, 0).await;
+    mirrored.split("m").await;
+    mirrored.set_rule(true).await;
+    mirrored.region.begin_to_send(Arc::new(NoRegions));
+    let rewritten = ["/a//b", "/z", "c\\d", "/y"];
+    for key in ["a/b", "y", "z"].iter().chain(&rewritten) {
+        mirrored.put(key, 10).await;
+    }
+    mirrored.drained().await;
+    mirrored.remote.insert("a/b", "other".into());
+    mirrored.remote.insert("c/d", "other".into());
+    mirrored.put_at_remote("z", mirrored.versions("/z").await[0]).await;
+    mirrored.put_newer_at_remote("y").await;
+    // This remote rewrites no key, so they fail for another reason.
+    for key in rewritten {
+        mirrored.put_newer_at_remote(key).await;
+        mirrored.requeue(key).await;
+    }
+    until("they and y are not given up", async || mirrored.counts().await.0.dead_letters >= 5).await;
+    mirrored.drained().await;
+    let local = mirrored.local().await;
+    let at_remote = mirrored.at_remote();
+    assert_eq!(at_remote["a/b"], local["a/b"]);
+    assert_eq!(at_remote["z"], local["z"], "its stamp was newer, but that of the other key");
+    assert_ne!(at_remote["y"], local["y"], "its stamp is from a lost history");
+    assert!(at_remote.contains_key("c/d"), "the bucket has never had this key");
     mirrored.region.stop().await;
 }

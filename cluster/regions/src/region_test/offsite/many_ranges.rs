@@ -1,7 +1,6 @@
-//! Tests that the key ranges of a bucket share one limit on the keys in progress.
+//! Tests that the key ranges of a bucket share one limit on the keys in progress, and report one progress.
 
 use futures::future::join_all;
-use onggi_metadata::bucket_range::{Edge, Goal};
 
 use super::{Mirrored, PLAIN};
 use crate::region_test::rollback::until;
@@ -16,13 +15,10 @@ const IN_PROGRESS_MAX: u64 = 256;
 async fn all_ranges_together_send_no_more_keys_at_once_than_one_range_may() {
     let mirrored = Mirrored::new(PLAIN, 0).await;
     mirrored.set_rule(true).await;
-    let metadata = mirrored.region.cluster.metadata();
     for range in (0..RANGES).rev() {
         let keys: Vec<String> = (0..KEYS_PER_RANGE).map(|key| format!("{range:02}/{key}")).collect();
         join_all(keys.iter().map(|key| mirrored.put(key, 10))).await;
-        let goal = Goal::Boundary(format!("{range:02}/"));
-        let begun = metadata.begin_move(mirrored.space(), Edge::Upper, goal).await.expect("commits");
-        metadata.run_move(mirrored.space(), &begun.expect("begins")).await.expect("moves");
+        mirrored.split(&format!("{range:02}/")).await;
     }
     let hold = mirrored.remote.hold_calls().await;
     mirrored.region.begin_to_send(Arc::new(NoRegions));
@@ -33,5 +29,19 @@ async fn all_ranges_together_send_no_more_keys_at_once_than_one_range_may() {
     drop(hold);
     mirrored.drained().await;
     assert_eq!(mirrored.remote.objects().len() as u64, RANGES * KEYS_PER_RANGE);
+    mirrored.region.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_move_to_another_range_are_no_progress() {
+    let mirrored = Mirrored::new(PLAIN, 0).await;
+    mirrored.set_rule(true).await;
+    for key in ["a", "b", "x", "y", "z"] {
+        mirrored.put(key, 10).await;
+    }
+    mirrored.split("m").await;
+    let (counts, _) = mirrored.counts().await;
+    assert!(counts.rows >= 5, "{counts:?}");
+    assert_eq!(counts.rows_max, counts.rows);
     mirrored.region.stop().await;
 }

@@ -8,6 +8,7 @@ use onggi_cluster::client::Route;
 use onggi_cluster::remote::{KeyChange, RemoteError, RemoteErrorKind, RemoteHead, RemoteStore};
 use onggi_cluster::{Error, Result};
 use onggi_metadata::id::VersionId;
+use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::mirror::{
     self, Checks, MirrorCheckRecord, MirrorKeyRecord, MirrorResult, MirrorUploadRecord, NO_VERSION, Wanted,
 };
@@ -17,7 +18,9 @@ use onggi_metadata::view::{MetadataView, record};
 use onggi_metadata::{bucket, bucket_range};
 
 use crate::sender::delivery::is_lost;
-use crate::sender::offsite::object::{Found, Likeness, Mirrored, find, is_listed, may_be_rewritten, stamp_of};
+use crate::sender::offsite::object::{
+    Found, Likeness, Mirrored, find, is_listed, may_be_rewritten, namesake, stamp_of,
+};
 use crate::sender::offsite::upload::{self, SINGLE_BYTES_MAX, Transfer};
 use crate::sender::offsite::{Target, is_leased_to};
 use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
@@ -26,6 +29,8 @@ const OTHER_KEY: &str = "the remote would store this key under another name";
 const CUSTOMER_KEY: &str = "the object is encrypted with a key that only its client has (SSE-C)";
 const NEWER: &str = "the remote has a newer object than this bucket, as after a restore: copy it into the bucket, or run \
                      `onggi admin remote resync --replace-newer`";
+const NAMESAKE_IS_UNAVAILABLE: &str =
+    "a key that cannot be sent may have overwritten another one at the remote, whose key range is unavailable";
 const LEFT_OUT: &str = "the bytes of the object were left out of its import";
 
 pub struct Job {
@@ -185,12 +190,34 @@ impl Job {
             upload::abort_all(&*store, &self.key, state.upload.as_ref()).await?;
             results.push(MirrorResult::UploadChanged { key: self.key.clone(), upload: None });
         }
+        if sent.is_err() {
+            self.requeue_namesake(&*store, &state).await?;
+        }
         backoff.forget(offsite.destination_key, self.numbers.iter().copied());
         if let Err(reason) = &sent {
             tracing::warn!(reason, "an object could not be sent to the mirror of its bucket");
         }
         results.extend(settlements(&state, sent));
         Ok(results)
+    }
+
+    /// Queues the object that a failed key may have overwritten at the remote. It may lie in another key range, so this
+    /// is a command of its own, and the failed key keeps its rows until that has succeeded.
+    async fn requeue_namesake(&self, store: &dyn RemoteStore, state: &KeyState) -> Result<(), Failure> {
+        let Some(key) = namesake(&self.key) else { return Ok(()) };
+        let stamp = match find_unless_refused(store, &key).await? {
+            Found::Object(head) => stamp_of(&head.headers),
+            Found::Nothing | Found::OtherKey => None,
+        };
+        // Any other stamp may come from a history that the bucket has lost.
+        let foreign = stamp.filter(|stamp| Some(*stamp) == state.version());
+        let offsite = &self.target.offsite;
+        let bucket = offsite.space().bucket;
+        let change = OwnerChange::RequeueMirrorKey { bucket, destination: offsite.id(), key, foreign };
+        offsite.clone().commit(change).await.map(drop).map_err(|error| {
+            tracing::debug!(%error, "could not queue an object whose copy may have been overwritten");
+            Failure::Waiting(NAMESAKE_IS_UNAVAILABLE)
+        })
     }
 
     async fn bring_up_to_date(&self, store: &dyn RemoteStore, state: &KeyState) -> Result<Sent, Failure> {
@@ -205,7 +232,7 @@ impl Job {
         }
         let Some(wanted) = state.object() else {
             // A versioned remote would add a delete marker for each call.
-            if let Found::Object(head) = self.find_deleted(store).await? {
+            if let Found::Object(head) = find_unless_refused(store, key).await? {
                 self.require_not_newer(state, &head).await?;
                 self.change(store, || KeyChange::Delete).await?;
             }
@@ -268,14 +295,6 @@ impl Job {
             Ok(())
         } else {
             Err(Failure::Hopeless(NEWER))
-        }
-    }
-
-    /// Like `find`, but a remote that refuses the key cannot have it.
-    async fn find_deleted(&self, store: &dyn RemoteStore) -> Result<Found, RemoteError> {
-        match find(store, &self.key).await {
-            Err(error) if error.kind == RemoteErrorKind::Rejected => Ok(Found::Nothing),
-            other => other,
         }
     }
 
@@ -359,6 +378,14 @@ impl Job {
 
     pub fn require_lease(&self) -> Result<(), Failure> {
         if self.target.has_lease() { Ok(()) } else { Err(Failure::Later) }
+    }
+}
+
+/// Like `find`, but a remote that refuses the key cannot have it.
+async fn find_unless_refused(store: &dyn RemoteStore, key: &str) -> Result<Found, RemoteError> {
+    match find(store, key).await {
+        Err(error) if error.kind == RemoteErrorKind::Rejected => Ok(Found::Nothing),
+        other => other,
     }
 }
 

@@ -137,6 +137,15 @@ pub fn may_be_rewritten(key: &str) -> bool {
     key.starts_with('/') || key.contains("//") || key.contains('\\')
 }
 
+/// Returns the other key under which such a store would store this one: `a/b` for `/a//b` and for `a\b`.
+pub fn namesake(key: &str) -> Option<String> {
+    let mut path = key.split(['/', '\\']).filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/");
+    if key.ends_with(['/', '\\']) {
+        path.push('/');
+    }
+    (path != key).then_some(path)
+}
+
 /// Returns whether the remote lists exactly this key.
 pub async fn is_listed(store: &dyn RemoteStore, key: &str) -> RemoteResult<bool> {
     let options = ListOptions { prefix: key.to_owned(), limit: Some(10), ..ListOptions::default() };
