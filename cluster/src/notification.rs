@@ -5,15 +5,16 @@
 //! Invariant: an event is deleted only after its target accepted it or was removed. Targets do not wait for each other.
 
 mod backlog;
+mod delivery;
 mod pass;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
 use onggi_tasks::jobs::count_panic;
 use onggi_types::format::Record;
 use parking_lot::Mutex;
@@ -25,10 +26,9 @@ use tokio_util::task::AbortOnDropHandle;
 pub use self::backlog::Backlog;
 use self::pass::Pass;
 use crate::client::{MetadataClient, Route};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::Result;
 use crate::id::{OwnerKey, UserId};
 use crate::metadata::command::Change;
-use crate::metadata::key::OwnerSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::notification::{self, EventCounts, EventRecord, NotificationTargetRecord, SettleEvents};
 use crate::metadata::owner_change::OwnerChange;
@@ -42,20 +42,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REREAD_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of events that are read together, and acknowledged by one command.
 const PAGE: usize = 256;
-/// Number of events of a page that are sent at the same time. Each is for a different key.
-const SENDS_PER_PAGE_MAX: usize = 16;
 /// Number of events that this node sends to one target at the same time, for all owners. A target that does not answer
 /// must not use up the connections that others need.
 const SENDS_PER_TARGET_MAX: usize = 64;
 /// Number of pages that this node holds in memory for one target. Even with one key in each, they use all its sends.
 const PAGES_PER_TARGET_MAX: usize = SENDS_PER_TARGET_MAX;
-/// Interval in which a page that a broker has not confirmed yet is compared with its queue.
-const PUBLISH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause after a page that was not accepted completely. It doubles while nothing is accepted.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
-/// Maximum pause that a target can ask for. During a longer one, events would be dropped before anybody notices.
-const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Delivers events to targets.
 pub trait NotificationLink: Send + Sync + 'static {
@@ -148,13 +142,6 @@ pub struct PageResult {
     pub problem: String,
     /// Whether the problem holds for all events, so that it is useless to try later ones.
     pub is_unavailable: bool,
-}
-
-impl PageResult {
-    /// Returns the result of a page that was ended for a reason which says nothing about the target.
-    fn interrupted(clocks: Vec<u64>) -> Self {
-        Self { clocks, problem: String::new(), is_unavailable: true }
-    }
 }
 
 impl NotificationSender {
@@ -334,156 +321,6 @@ impl NotificationSender {
         let result = if events.is_empty() { PageResult::default() } else { self.deliver(queue, events).await? };
         pass.advance(&page, &result);
         Ok(Some(result))
-    }
-
-    async fn deliver(&self, (_, name, owner): &EventQueueId, events: Vec<Event>) -> Result<PageResult> {
-        // Read the target after its events: it is recorded before a rule can refer to it, so if it is missing, it was
-        // removed.
-        let wanted = name.clone();
-        let read = move |view: &dyn MetadataView| notification::query::notification_target(view, &wanted);
-        let Some(target) = self.metadata.read(Route::System, read).await? else {
-            return Ok(self.discard(name, &events));
-        };
-        let are_queued = |clocks| self.are_queued(*owner, name, clocks);
-        Ok(if notification::is_broker_id(name) {
-            self.publish(Arc::new(target), events, are_queued).await
-        } else {
-            self.send(Arc::new(target), events, are_queued).await
-        })
-    }
-
-    /// Returns whether the events are all still in their queue. Fails if this node no longer leads the group.
-    ///
-    /// A page can take minutes. Meanwhile a new leader, or the range to which a key has moved, may send the same events
-    /// and later ones, which those of the page must not follow.
-    async fn are_queued(&self, owner: OwnerKey, target: &str, clocks: Vec<u64>) -> Result<bool> {
-        if !self.metadata.leads(owner) {
-            return Err(Error::new(ErrorKind::NotLeader, "another disk leads the group of the events"));
-        }
-        let keys: Vec<Vec<u8>> = clocks.into_iter().map(|clock| OwnerSpace(owner).event(target, clock)).collect();
-        let read = move |view: &dyn MetadataView| {
-            for key in &keys {
-                if view.get(key)?.is_none() {
-                    return Ok(false);
-                }
-            }
-            Ok(true)
-        };
-        self.metadata.read(Route::Owner(owner), read).await
-    }
-
-    /// Sends a page to a broker, and cancels that once `are_queued` does not confirm it.
-    async fn publish<F: Future<Output = Result<bool>>>(
-        &self,
-        target: Arc<NotificationTargetRecord>,
-        events: Vec<Event>,
-        are_queued: impl Fn(Vec<u64>) -> F,
-    ) -> PageResult {
-        let clocks: Vec<u64> = events.iter().map(|event| event.clock).collect();
-        let outdated = async {
-            loop {
-                tokio::time::sleep(PUBLISH_CHECK_INTERVAL).await;
-                if !matches!(are_queued(clocks.clone()).await, Ok(true)) {
-                    break;
-                }
-            }
-        };
-        tokio::select! {
-            biased;
-            result = self.link.publish(target, events) => result,
-            () = outdated => PageResult::interrupted(Vec::new()),
-        }
-    }
-
-    /// Gives up the events of a removed target, and logs a warning each time their number has doubled.
-    fn discard(&self, name: &str, events: &[Event]) -> PageResult {
-        let before = self.target_state(name).discarded.fetch_add(events.len() as u64, Ordering::Relaxed);
-        let total = before + events.len() as u64;
-        if total.leading_zeros() < before.leading_zeros() {
-            let bucket = events.last().map(|event| event.record.bucket.as_str());
-            tracing::warn!(
-                name,
-                bucket,
-                total,
-                "events were discarded because their target was removed; add it again, or change the bucket's rules"
-            );
-        }
-        PageResult { clocks: events.iter().map(|event| event.clock).collect(), ..PageResult::default() }
-    }
-
-    /// Sends a page to a webhook. Each event is checked with `are_queued` just before it is sent.
-    async fn send<F: Future<Output = Result<bool>>>(
-        &self,
-        target: Arc<NotificationTargetRecord>,
-        events: Vec<Event>,
-        are_queued: impl Fn(Vec<u64>) -> F,
-    ) -> PageResult {
-        let mut keys: BTreeMap<(String, String), Vec<Event>> = BTreeMap::new();
-        for event in events {
-            keys.entry((event.record.bucket.clone(), event.record.key.clone())).or_default().push(event);
-        }
-        let is_unavailable = AtomicBool::new(false);
-        let state = self.target_state(&target.name);
-        let in_order = keys.into_values().map(async |events| {
-            let mut clocks = Vec::new();
-            for event in events {
-                let _permit = state.sends.acquire().await;
-                if let Some(problem) = state.pause_reason(&target) {
-                    return PageResult { clocks, problem, is_unavailable: true };
-                }
-                if is_unavailable.load(Ordering::Relaxed) {
-                    break;
-                }
-                let clock = event.clock;
-                match are_queued(vec![clock]).await {
-                    Ok(true) => {}
-                    Ok(false) => break,
-                    Err(error) => {
-                        tracing::debug!(%error, "the rest of a page of events is not sent");
-                        is_unavailable.store(true, Ordering::Relaxed);
-                        return PageResult::interrupted(clocks);
-                    }
-                }
-                let problem = match self.link.send(target.clone(), event).await {
-                    Ok(()) => {
-                        clocks.push(clock);
-                        continue;
-                    }
-                    Err(DeliveryError::Refused(reason)) => reason,
-                    Err(DeliveryError::Unavailable { reason, retry_after }) => {
-                        is_unavailable.store(true, Ordering::Relaxed);
-                        if let Some(retry_after) = retry_after {
-                            state.pause(&target, &reason, Some(retry_after.min(REQUESTED_PAUSE_MAX)));
-                        }
-                        reason
-                    }
-                    Err(DeliveryError::Gone(reason)) => {
-                        if state.pause_reason(&target).is_none() {
-                            tracing::warn!(
-                                name = target.name,
-                                why = reason,
-                                "a notification target refuses all events; set it again to resume"
-                            );
-                        }
-                        is_unavailable.store(true, Ordering::Relaxed);
-                        state.pause(&target, &reason, None);
-                        reason
-                    }
-                };
-                return PageResult { clocks, problem, is_unavailable: is_unavailable.load(Ordering::Relaxed) };
-            }
-            PageResult { clocks, ..PageResult::default() }
-        });
-        let all = stream::iter(in_order).buffer_unordered(SENDS_PER_PAGE_MAX);
-        all.fold(PageResult::default(), async |mut all, result| {
-            all.is_unavailable |= result.is_unavailable;
-            all.clocks.extend(result.clocks);
-            if all.problem.is_empty() {
-                all.problem = result.problem;
-            }
-            all
-        })
-        .await
     }
 
     fn target_state(&self, target: &str) -> Arc<TargetState> {

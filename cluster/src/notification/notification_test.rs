@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::join_all;
 
+use super::delivery::SENDS_PER_PAGE_MAX;
 use super::*;
 use crate::cluster::Cluster;
 use crate::id::BucketId;
