@@ -105,6 +105,20 @@ async fn a_page_has_one_name_of_an_object_that_is_renamed_into_a_range_which_the
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_page_has_one_name_of_an_object_that_is_split_off_and_then_renamed() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.put("k", &SMALL).await;
+    bucket.split("m").await;
+    let listing = bucket.list_around(async |bucket: &TestBucket| {
+        bucket.split("g").await;
+        assert_written(&bucket.rename("k", "z").await);
+    });
+    assert_eq!(listing.await.keys, ["z"]);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copies_and_returned_loans_between_its_ranges_do_not_repeat_a_page() {
     let nodes = Nodes::bootstrap().await;
     let bucket = TestBucket::create(&nodes).await;
