@@ -41,16 +41,17 @@ async fn referenced_blobs_stay_on_every_node() {
     let has_all_chunks = |status: &Value| status["chunks"]["chunks"].as_u64().unwrap() >= objects.len() as u64;
     block_in_place(|| wait_for_all(&fleet, "the node has a copy of each object", has_all_chunks));
     let stored = Instant::now();
-    let client = with_retries(&bucket.client(&fleet.members[0].s3));
-    client.delete_object().bucket(&bucket.name).key(DELETED).send().await.unwrap();
     let before: Vec<Value> = block_in_place(|| {
         wait_for_all(&fleet, "nothing is left to be repaired", nothing_to_repair);
         fleet.members.iter().map(status).collect()
     });
+    // After this wait, all blobs are old enough to be freed. A younger blob may still get its reference, so a node that
+    // compares its volumes would fetch the deleted one again from a node that has not freed it yet.
+    block_in_place(|| sleep(SWEEP_GRACE.saturating_sub(stored.elapsed())));
+    let client = with_retries(&bucket.client(&fleet.members[0].s3));
+    client.delete_object().bucket(&bucket.name).key(DELETED).send().await.unwrap();
     block_in_place(|| {
         wait_for_all(&fleet, "the deleted object is freed", |status| status["sweep"]["freed"] == 1);
-        // After this wait, all other blobs are old enough to be freed too, and two more passes check all of them.
-        sleep(SWEEP_GRACE.saturating_sub(stored.elapsed()));
         for member in &fleet.members {
             let before = passes(&status(member));
             wait(member, "two more passes", |status| passes(status) >= before + 2);
