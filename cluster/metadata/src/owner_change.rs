@@ -233,8 +233,8 @@ pub enum OwnerChange {
     #[tag(106, level = 4)]
     #[effects(regions = Local, quota = Free)]
     SettleMirror(SettleMirror),
-    /// Queues an object for a mirror again, because its copy may have been overwritten. `foreign` is the version of another
-    /// key whose stamp the copy has, and which may be replaced although it is newer.
+    /// Queues an object for a mirror again, because another key may have overwritten its copy at the remote. `foreign` is
+    /// the version of that other key. The mirror may replace a copy with this version's stamp, even if the stamp is newer.
     #[tag(107, level = 4)]
     #[effects(regions = Local, quota = Free)]
     RequeueMirrorKey { bucket: BucketId, destination: DestinationId, key: String, foreign: Option<VersionId> },

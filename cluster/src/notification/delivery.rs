@@ -40,11 +40,10 @@ impl NotificationSender {
         let Some(target) = self.metadata.read(Route::System, read).await? else {
             return Ok(self.discard(name, &events));
         };
-        let are_queued = |clocks| self.are_queued(*owner, name, clocks);
         Ok(if notification::is_broker_id(name) {
-            self.publish(Arc::new(target), events, are_queued).await
+            self.publish(*owner, Arc::new(target), events).await
         } else {
-            self.send(Arc::new(target), events, are_queued).await
+            self.send(Arc::new(target), events, |clock| self.are_queued(*owner, name, vec![clock])).await
         })
     }
 
@@ -68,25 +67,20 @@ impl NotificationSender {
         self.metadata.read(Route::Owner(owner), read).await
     }
 
-    /// Sends a page to a broker, and cancels that once `are_queued` does not confirm it.
-    async fn publish<F: Future<Output = Result<bool>>>(
-        &self,
-        target: Arc<NotificationTargetRecord>,
-        events: Vec<Event>,
-        are_queued: impl Fn(Vec<u64>) -> F,
-    ) -> PageResult {
+    /// Sends a page to a broker. It gives up when an event has left the queue, or the queue cannot be checked.
+    async fn publish(&self, owner: OwnerKey, target: Arc<NotificationTargetRecord>, events: Vec<Event>) -> PageResult {
         let clocks: Vec<u64> = events.iter().map(|event| event.clock).collect();
         let outdated = async {
             loop {
                 tokio::time::sleep(PUBLISH_CHECK_INTERVAL).await;
-                if !matches!(are_queued(clocks.clone()).await, Ok(true)) {
+                if !matches!(self.are_queued(owner, &target.name, clocks.clone()).await, Ok(true)) {
                     break;
                 }
             }
         };
         tokio::select! {
             biased;
-            result = self.link.publish(target, events) => result,
+            result = self.link.publish(target.clone(), events) => result,
             () = outdated => PageResult::interrupted(Vec::new()),
         }
     }
@@ -107,12 +101,12 @@ impl NotificationSender {
         PageResult { clocks: events.iter().map(|event| event.clock).collect(), ..PageResult::default() }
     }
 
-    /// Sends a page to a webhook. Each event is checked with `are_queued` just before it is sent.
+    /// Sends a page to a webhook. Each event is checked with `is_queued` just before it is sent.
     pub(super) async fn send<F: Future<Output = Result<bool>>>(
         &self,
         target: Arc<NotificationTargetRecord>,
         events: Vec<Event>,
-        are_queued: impl Fn(Vec<u64>) -> F,
+        is_queued: impl Fn(u64) -> F,
     ) -> PageResult {
         let mut keys: BTreeMap<(String, String), Vec<Event>> = BTreeMap::new();
         for event in events {
@@ -131,7 +125,7 @@ impl NotificationSender {
                     break;
                 }
                 let clock = event.clock;
-                match are_queued(vec![clock]).await {
+                match is_queued(clock).await {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(error) => {

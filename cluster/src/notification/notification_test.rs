@@ -224,16 +224,16 @@ async fn an_unresponsive_target_holds_no_more_connections_for_more_owners() {
     let target = |name: &str| {
         Arc::new(NotificationTargetRecord { name: name.to_owned(), url: String::new(), sealed_token: Bytes::new() })
     };
-    let are_queued = |_| ready(Ok(true));
+    let is_queued = |_| ready(Ok(true));
     let owners = 1..=100;
-    let mut told = join_all(owners.map(|user| sender.send(target("mute"), events_of(UserId(user)), are_queued)));
+    let mut told = join_all(owners.map(|user| sender.send(target("mute"), events_of(UserId(user)), is_queued)));
     // A single poll does not start all calls.
     for _ in 0..1000 {
         assert!(futures::poll!(&mut told).is_pending());
         tokio::task::yield_now().await;
     }
     assert_eq!(receivers.called.load(Ordering::Relaxed), SENDS_PER_TARGET_MAX);
-    assert_eq!(sender.send(target("other"), events_of(UserId(1)), are_queued).await.clocks.len(), SENDS_PER_PAGE_MAX);
+    assert_eq!(sender.send(target("other"), events_of(UserId(1)), is_queued).await.clocks.len(), SENDS_PER_PAGE_MAX);
 }
 
 /// Queues three events of the key `left/z`, and runs `disturb` while the first is being sent. Returns how many of them

@@ -30,7 +30,7 @@ const CUSTOMER_KEY: &str = "the object is encrypted with a key that only its cli
 const NEWER: &str = "the remote has a newer object than this bucket, as after a restore: copy it into the bucket, or run \
                      `onggi admin remote resync --replace-newer`";
 const NAMESAKE_IS_UNAVAILABLE: &str =
-    "a key that cannot be sent may have overwritten another one at the remote, whose key range is unavailable";
+    "this key may have overwritten another object at the remote; its repair waits for an unavailable key range";
 const LEFT_OUT: &str = "the bytes of the object were left out of its import";
 
 pub struct Job {
