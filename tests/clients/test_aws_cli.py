@@ -27,6 +27,18 @@ def test_sync_of_a_tree(aws, bucket, tree, tmp_path):
     assert aws("s3", "ls", f"s3://{bucket}/", "--recursive") == ""
 
 
+def test_the_upload_after_an_empty_file_needs_no_second_attempt(aws, bucket, tmp_path):
+    files = tmp_path / "files"
+    files.mkdir()
+    for name, content in {"a": b"", "b": b"x"}.items():
+        (files / name).write_bytes(content)
+    # Both uploads use the same connection.
+    config = tmp_path / "one-at-a-time"
+    config.write_text("[default]\ns3 =\n  max_concurrent_requests = 1\n")
+    aws("s3", "cp", files, f"s3://{bucket}/", "--recursive", AWS_CONFIG_FILE=str(config), AWS_MAX_ATTEMPTS="1")
+    assert len(aws("s3", "ls", f"s3://{bucket}/").splitlines()) == 2
+
+
 def test_streams_moves_and_links(aws, run, endpoint, fetch, bucket, tmp_path):
     (tmp_path / "file").write_bytes(payload(9 * MIB))
     name = f"{bucket}-made"

@@ -4,7 +4,7 @@
 //! A small body that is on its way is read and discarded, and the connection is reused. Otherwise the response
 //! announces that the connection closes. This module also limits how long, and how much, is read and discarded before
 //! the close, or before the reset of an HTTP/2 stream. hyper sends the interim `100 Continue` when the body is first
-//! read.
+//! read. It sends none for an empty body, so that response also closes the connection if the client has waited for one.
 //!
 //! Invariant: a connection is never reused if it is unknown whether a body follows. hyper would try one more read for a
 //! small body, could mistake the start of the client's next request for it, and closes silently if it finds only a
@@ -53,24 +53,27 @@ where
 {
     pub fn wrap_request(request: Request<B>) -> (Request<RequestBody>, Self) {
         let is_http2 = request.version() > Version::HTTP_11;
+        let expects_continue = request.headers().contains_key(EXPECT);
         if request.body().is_end_stream() {
             let request = request.map(|body| body.map_err(Into::into).boxed());
-            return (request, Self { slot: None, expects_continue: false, is_http2, is_anonymous: false });
+            return (request, Self { slot: None, expects_continue, is_http2, is_anonymous: false });
         }
         let slot = SharedBody::default();
         let is_anonymous = !request.headers().contains_key(AUTHORIZATION);
-        let unread = Self {
-            slot: Some(slot.clone()),
-            expects_continue: request.headers().contains_key(EXPECT),
-            is_http2,
-            is_anonymous,
-        };
+        let unread = Self { slot: Some(slot.clone()), expects_continue, is_http2, is_anonymous };
         let lend = |body| ReturnedBody { body: Some(body), slot }.map_err(Into::into).boxed();
         (request.map(lend), unread)
     }
 
     pub async fn settle<R>(self, response: &mut Response<R>) {
-        let Some(slot) = self.slot else { return };
+        let Some(slot) = self.slot else {
+            // hyper sends no `100 Continue` for an empty body. Version 1 of the AWS CLI then misreads the response to its
+            // next upload on this connection, and waits until its timeout.
+            if self.expects_continue && !self.is_http2 {
+                announce_close(response);
+            }
+            return;
+        };
         let remaining = slot.lock().take();
         if self.is_http2 {
             let is_refused = response.status().as_u16() >= 400;
@@ -98,9 +101,13 @@ where
             None => response.status().is_success(),
         };
         if !is_read {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            announce_close(response);
         }
     }
+}
+
+fn announce_close<R>(response: &mut Response<R>) {
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
 /// Reads and discards a small body. Returns true if its end was reached.
@@ -252,6 +259,14 @@ mod tests {
             || StreamBody::new(futures::stream::iter([Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))]));
         assert!(closes(put(of_unknown_length()), 412).await);
         assert!(!closes(put(of_unknown_length()), 200).await);
+    }
+
+    #[tokio::test]
+    async fn an_empty_body_closes_the_connection_only_if_its_client_has_waited_for_a_continue() {
+        let mut request = put(body_with_length(0));
+        assert!(!closes(request.clone(), 200).await);
+        request.headers_mut().insert("expect", HeaderValue::from_static("100-continue"));
+        assert!(closes(request, 200).await);
     }
 
     #[tokio::test(start_paused = true)]
