@@ -262,6 +262,7 @@ impl Group {
         })?;
         self.check_disk()?;
         self.health.admit(WritePurpose::ChangeMetadata)?;
+        self.health.check_journal_space(command.len() as u64)?;
         if self.is_leader() && !self.majority_is_up() {
             return Err(Error::new(
                 ErrorKind::Unavailable,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use onggi_types::error::{Error, ErrorKind, Result};
 
-use super::{Disk, Health, Reserve, WritePurpose};
+use super::{Disk, Health, JournalSpace, Reserve, WritePurpose};
 use crate::env::{DiskFile, Environment, FileSystem, OpenMode, RealDisk};
 
 const RESERVE: Reserve = Reserve { store_bytes: 1000, change_bytes: 100, vote_bytes: 10 };
@@ -103,6 +103,15 @@ fn a_refused_snapshot_is_reported_once() {
     let health = Health::new(Arc::new(DiskWithFree(AtomicU64::new(5000))), PathBuf::new(), RESERVE).expect("opens");
     assert!(health.check_space(4000).is_ok() && health.check_space(4001).is_err());
     assert_eq!([health.take_refused_snapshot_bytes(), health.take_refused_snapshot_bytes()], [4001, 0]);
+}
+
+#[test]
+fn a_large_entry_does_not_take_the_space_for_votes_in_the_journal() {
+    let health = Health::new(Arc::new(DiskWithFree(AtomicU64::new(0))), PathBuf::new(), RESERVE).expect("opens");
+    assert!(health.check_journal_space(2 << 20).is_ok(), "no journal is in use");
+    health.set_journal(JournalSpace::InUse(Arc::new(AtomicU64::new(1 << 20))));
+    assert!(health.admit(WritePurpose::ChangeMetadata).is_ok() && health.check_journal_space(500 << 10).is_ok());
+    assert_eq!(health.check_journal_space(600 << 10).expect_err("too large").kind, ErrorKind::Full);
 }
 
 #[test]

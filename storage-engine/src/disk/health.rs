@@ -164,6 +164,19 @@ impl Health {
         Ok(())
     }
 
+    /// Checks that a log entry of this size leaves the end of the journal to votes. It succeeds while no journal is in use,
+    /// because the reserves of the disk are far larger than any entry.
+    pub fn check_journal_space(&self, bytes: u64) -> Result<()> {
+        let Some(JournalSpace::InUse(left)) = self.journal.get() else { return Ok(()) };
+        if left.load(Ordering::Relaxed) < JOURNAL_VOTE_BYTES.saturating_add(bytes) {
+            return Err(Error::new(
+                ErrorKind::Full,
+                format!("the disk is full: its journal has no space for {bytes} bytes"),
+            ));
+        }
+        Ok(())
+    }
+
     /// Checks that `bytes` of internal data, such as a snapshot, can be written without using the reserve. Measures the
     /// free space, so it blocks for a system call.
     pub fn check_space(&self, bytes: u64) -> Result<()> {
