@@ -31,7 +31,7 @@ use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 /// A body up to this size is verified before it is stored, because it may become a part of its command, where it cannot be
 /// read back.
 const SMALL_BYTES_MAX: u64 = if cfg!(test) { 1 << 17 } else { 1 << 20 };
-/// How often a body is copied whose name moves to another key range each time.
+/// How often a body is copied or left out whose name moves to another key range each time.
 const ATTEMPTS_MAX: usize = 3;
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
@@ -87,12 +87,18 @@ impl ExternalService {
 
     /// Marks a body as left out.
     pub(crate) async fn leave_out(&self, bucket: BucketSpace, id: &BodyId, reason: &str) -> Result<()> {
-        let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
-        let Some((owner, FoundBody { version, content: Content::External { body }, .. })) = found else {
-            return Ok(());
-        };
-        let result = BodyResult::LeftOut { reason: reason.to_owned() };
-        self.settle(owner, SettleBody { body: *body, sealed_key: version.options.sealed_key, result }).await.map(drop)
+        for _ in 0..ATTEMPTS_MAX {
+            let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
+            let Some((owner, FoundBody { version, content: Content::External { body }, .. })) = found else {
+                return Ok(());
+            };
+            let result = BodyResult::LeftOut { reason: reason.to_owned() };
+            let settle = SettleBody { body: *body, sealed_key: version.options.sealed_key, result };
+            if self.settle(owner, settle).await? != CopyResult::Gone {
+                return Ok(());
+            }
+        }
+        Err(Error::Vanished)
     }
 
     /// `carried` is passed from one piece of an object at the source of its bucket to the next. Every fault of such a

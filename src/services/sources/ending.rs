@@ -252,8 +252,11 @@ impl SourceService {
                 continue;
             };
             let clear = OwnerChange::ClearSourceMarks { bucket: in_range.bucket.id, from: first.clone() };
-            self.metadata.commit(&CredentialCheck::none(), in_range.owner, clear).await?;
-            position = first;
+            match self.metadata.commit(&CredentialCheck::none(), in_range.owner, clear).await {
+                // If the range was merged away, the next read finds its marks in another one.
+                Ok(_) | Err(Error::Refused(Refusal::NoSuchBucket)) => position = first,
+                Err(error) => return Err(error),
+            }
         }
     }
 }

@@ -5,8 +5,10 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use onggi_cluster::metadata::bucket_range::{Edge, Goal};
+use onggi_cluster::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange};
+use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::remote::memory::Faults;
 
 use super::{PIECE, Store, body, bucket};
@@ -45,6 +47,29 @@ impl Store {
         self.remote.set_faults(Faults { is_down: true, ..Faults::default() });
         assert!(self.get("x").await.unwrap() == body(bytes, 0));
     }
+}
+
+#[tokio::test]
+async fn a_body_is_left_out_although_its_name_moves_before_the_commit() {
+    let store = Store::new(1).await;
+    let home = store.adopt_x(9).await;
+    let external = &store.services.external;
+    let id = external.page(home, None, 1).await.unwrap().remove(0).id;
+    let metadata = store.cluster.metadata();
+    let range_move = metadata.begin_move(home, Edge::Upper, Goal::Boundary("m".to_owned())).await.unwrap().unwrap();
+    let limit = ParcelLimit::FIRST;
+    let step = RangeChange::StepMove { home: home.bucket, range_move: range_move.clone(), delivered: None, limit };
+    let split = async {
+        metadata.commit(Change::Owner { owner: home.owner, change: OwnerChange::ChangeRange(step) }).await.unwrap();
+        metadata.run_move(home, &range_move).await
+    };
+
+    // The parcel is proposed first, but is not applied yet when the body is looked up.
+    let (moved, left_out) = tokio::join!(biased; split, external.leave_out(home, &id, "gone"));
+    moved.unwrap();
+    left_out.unwrap();
+    assert_eq!(external.page(home, None, 1).await.unwrap()[0].left_out.as_deref(), Some("gone"));
+    store.cluster.stop().await;
 }
 
 #[tokio::test]
