@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use onggi_cluster::client::Route;
 use onggi_cluster::{Error, ErrorKind, Result};
+use onggi_metadata::bucket;
+use onggi_metadata::bucket_range::query::is_partial;
 use onggi_metadata::command::Change;
 use onggi_metadata::id::OwnerKey;
 use onggi_metadata::key::BucketSpace;
@@ -15,7 +17,7 @@ use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::marks::SentSettings;
 use onggi_metadata::replication::source::Source;
 use onggi_metadata::replication::{self, Destination, OutboxRecord, RefillOutbox, SettleOutbox, Settled, Settlement};
-use onggi_metadata::view::MetadataView;
+use onggi_metadata::view::{MetadataView, record};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -298,8 +300,8 @@ impl Recipient<'_> {
         Attempt { settled: done, refusal, unreadable }
     }
 
-    /// Counts the failed attempts, and returns the rows to give up. A row that has moved to another key range does not
-    /// count, because its bytes may have moved with it.
+    /// Counts the failed attempts, and returns the rows to give up. A row does not count if its name has moved to another key
+    /// range, even in part, because its bytes may have moved with it.
     async fn record_failures(&self, failures: Vec<(u64, String)>) -> Result<Vec<Settled>> {
         if failures.is_empty() {
             return Ok(Vec::new());
@@ -308,8 +310,12 @@ impl Recipient<'_> {
         let destination = self.destination_key.1;
         let read = move |view: &dyn MetadataView| {
             let mut remaining = Vec::new();
+            let Some(range) = bucket::query::bucket_by_id(view, space.owner, space.bucket)? else {
+                return Ok(remaining);
+            };
             for (clock, reason) in &failures {
-                if view.get(&space.outbox_row(destination, *clock))?.is_some() {
+                let row: Option<OutboxRecord> = record(view, &space.outbox_row(destination, *clock))?;
+                if row.is_some_and(|row| !is_partial(&range, &row.key)) {
                     remaining.push((*clock, reason.clone()));
                 }
             }
