@@ -20,7 +20,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::replication;
 
 /// The limit of what must go into one parcel: a version or an upload with its parts, or the events of a name. It has room
-/// for 10,000 parts, and fits into a peer's frame.
+/// for 10,000 parts, also twice in a restored version, and fits into a peer's frame.
 pub(super) const UNDIVIDED_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
 
 /// What a name is expected to take in the first parcel of a move.

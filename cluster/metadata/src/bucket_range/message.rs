@@ -10,7 +10,7 @@ use crate::apply::{Decision, Draft};
 use crate::bucket_range::cargo::{self, ReturnedLoan};
 use crate::bucket_range::forward::{self, ForwardedWrite, RenameResult};
 use crate::bucket_range::nameless::{self, NamelessRow};
-use crate::bucket_range::parcel::{self, Parcel};
+use crate::bucket_range::parcel::{self, MovedRow, Parcel};
 use crate::bucket_range::{SettingsCopy, query, settings};
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -30,8 +30,8 @@ pub struct LinkRecord {
     pub sent: u64,
     pub acknowledged: u64,
     pub received: u64,
-    /// The last received message that was a parcel or a step of a rename. A listing must see both ranges on the same
-    /// side of such a message.
+    /// The number of the last received message that was a parcel or a step of a rename. A listing is read again if its
+    /// receiver shows such a message, which its sender had not sent yet when it was read.
     #[since(level = 4)]
     pub received_names: u64,
 }
@@ -83,7 +83,7 @@ impl MessageRecord {
     pub fn blobs_mut(&mut self) -> Vec<(&mut Content, u64)> {
         let mut contents: Vec<(&mut Content, u64)> = match &mut self.message {
             Message::Settings { .. } | Message::Renamed(_) | Message::Nameless { .. } => Vec::new(),
-            Message::Parcel(parcel) => parcel.rows.iter_mut().flat_map(|row| row.cargo.contents_mut()).collect(),
+            Message::Parcel(parcel) => parcel.rows.iter_mut().flat_map(MovedRow::contents_mut).collect(),
             Message::Loans(loans) => loans.iter_mut().map(|loan| (&mut loan.content, loan.bytes)).collect(),
             Message::Write(write) => write.cargo.contents_mut(),
         };

@@ -17,7 +17,7 @@ use crate::field::Field;
 use crate::id::{BucketId, OwnerKey};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, ReplicationKey};
 use crate::notification::{EventCounts, EventRecord};
-use crate::object::{VersionKind, VersionRecord};
+use crate::object::{Content, VersionKind, VersionRecord};
 use crate::outcome::Refusal;
 use crate::replication::OutboxRecord;
 use crate::replication::apply::rows::{self, RefillPlan};
@@ -38,12 +38,24 @@ pub struct Parcel {
     pub has_more: bool,
 }
 
-/// A row as the source had stored it. Its content is replaced by that of the cargo.
+/// A row as the source had stored it. Its contents are replaced by those of the cargo.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct MovedRow {
     pub key: Bytes,
     pub value: Bytes,
     pub cargo: Cargo,
+    /// The bytes that a restored version has in its class. They may be its only intact ones.
+    pub archived: Option<Cargo>,
+}
+
+impl MovedRow {
+    fn cargos(&self) -> impl Iterator<Item = &Cargo> {
+        [&self.cargo].into_iter().chain(&self.archived)
+    }
+
+    pub(super) fn contents_mut(&mut self) -> impl Iterator<Item = (&mut Content, u64)> {
+        [&mut self.cargo].into_iter().chain(&mut self.archived).flat_map(Cargo::contents_mut)
+    }
 }
 
 /// The rows and bytes that a parcel has, or may have.
@@ -84,8 +96,10 @@ pub(super) fn pack(
         for (key, value) in read_rows(bucket.draft, &table, &mut size, limit)? {
             let stored_bytes = value.len();
             let Some(row) = take_row(bucket, key, value)? else { continue };
-            let (rows, bytes) = row.cargo.size();
-            size.add(rows, bytes + row.value.len().saturating_sub(stored_bytes));
+            size.add(0, row.value.len().saturating_sub(stored_bytes));
+            for (rows, bytes) in row.cargos().map(Cargo::size) {
+                size.add(rows, bytes);
+            }
             size.check(limit)?;
             packed.push(row);
         }
@@ -108,8 +122,9 @@ pub(super) fn take_row(
         bucket.draft.delete(row.clone());
         (key, value) = (row, indexed);
     }
-    let cargo = take_out(bucket, &key, &value)?;
-    Ok(Some(MovedRow { key: key.into(), value, cargo }))
+    let mut row = MovedRow { key: key.into(), value, cargo: Cargo::None, archived: None };
+    take_out(bucket, &mut row)?;
+    Ok(Some(row))
 }
 
 fn read_rows(draft: &Draft<'_>, table: &KeyRange, size: &mut Size, limit: Size) -> Decision<Vec<(Vec<u8>, Bytes)>> {
@@ -123,30 +138,31 @@ fn read_rows(draft: &Draft<'_>, table: &KeyRange, size: &mut Size, limit: Size) 
     Ok(rows)
 }
 
-/// Takes a deleted row out of the counters, and returns the bytes that it referenced.
-fn take_out(bucket: &mut BucketDraft<'_, '_>, row_key: &[u8], value: &[u8]) -> Decision<Cargo> {
+/// Takes a deleted row out of the counters, and gives it the bytes that it referenced as its cargo.
+fn take_out(bucket: &mut BucketDraft<'_, '_>, row: &mut MovedRow) -> Decision<()> {
     let space = bucket.space;
-    let key = key::parse(row_key)?;
-    count_queued(bucket, &key, value, -1)?;
-    let Key::Bucket(_, table) = key else { return Ok(Cargo::None) };
+    let key = key::parse(&row.key)?;
+    count_queued(bucket, &key, &row.value, -1)?;
+    let Key::Bucket(_, table) = key else { return Ok(()) };
     match &table {
         BucketKey::Object { key: name } | BucketKey::Version { key: name, .. } => {
-            let version = VersionRecord::from_bytes(value).map_err(crate::error::Error::from)?;
-            bucket.forget_tiering(name, &version)?;
+            let version = VersionRecord::from_bytes(&row.value).map_err(crate::error::Error::from)?;
+            bucket.delete_queue_row(name, &version);
             bucket.count(&version, -1);
             bucket.change.objects -= i64::from(matches!(table, BucketKey::Object { .. }));
-            match &version.kind {
-                VersionKind::Object(object) => cargo::load(bucket.draft, space.owner, &object.content, object.bytes),
-                VersionKind::DeleteMarker => Ok(Cargo::None),
+            if let VersionKind::Object(object) = &version.kind {
+                let mut load = |content| cargo::load(bucket.draft, space.owner, content, object.bytes);
+                row.cargo = load(&object.content)?;
+                row.archived = version.archived().map(load).transpose()?;
             }
         }
         BucketKey::Upload { upload, .. } => {
-            let cargo = cargo::load_parts(bucket.draft, space, *upload)?;
-            count_upload(bucket, &cargo, -1);
-            Ok(cargo)
+            row.cargo = cargo::load_parts(bucket.draft, space, *upload)?;
+            count_upload(bucket, &row.cargo, -1);
         }
-        _ => Ok(Cargo::None),
+        _ => {}
     }
+    Ok(())
 }
 
 fn count_upload(bucket: &mut BucketDraft<'_, '_>, cargo: &Cargo, sign: i64) {
@@ -195,7 +211,8 @@ fn count_queued(bucket: &mut BucketDraft<'_, '_>, key: &Key, value: &[u8], sign:
 pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> Decision<()> {
     let space = BucketSpace::new(owner, parcel.target);
     if !draft.exists(&space.bucket())? {
-        return Ok(parcel.rows.into_iter().try_for_each(|row| cargo::discard(draft, space, row.cargo))?);
+        let mut cargos = parcel.rows.into_iter().flat_map(|row| [row.cargo].into_iter().chain(row.archived));
+        return Ok(cargos.try_for_each(|cargo| cargo::discard(draft, space, cargo))?);
     }
     let mut bucket = BucketDraft::open_objects(draft, owner, parcel.target)?;
     let mut refills = parcel.refills;
@@ -258,7 +275,7 @@ fn merge_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPla
     match table {
         BucketKey::Object { key } | BucketKey::Version { key, .. } => {
             if bucket.make_room_for(&key, &VersionRecord::from_bytes(&row.value)?)? {
-                let version = unload_version(bucket, &key, &row.value, row.cargo, plans)?;
+                let version = unload_version(bucket, &key, row, plans)?;
                 bucket.insert(&key, &version)?;
             }
             Ok(())
@@ -322,24 +339,29 @@ fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]
 }
 
 fn put_version(bucket: &mut BucketDraft<'_, '_>, name: &str, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {
-    let version = unload_version(bucket, name, &row.value, row.cargo, plans)?;
+    let row_key = bucket.space.same_row(&row.key);
+    let version = unload_version(bucket, name, row, plans)?;
     bucket.count(&version, 1);
-    bucket.put_version(bucket.space.same_row(&row.key), &version)
+    bucket.put_version(row_key, &version)
 }
 
 /// Stores the bytes of a version and queues it for the resyncs, and returns its record for this range.
 fn unload_version(
     bucket: &mut BucketDraft<'_, '_>,
     name: &str,
-    stored: &[u8],
-    cargo: Cargo,
+    row: MovedRow,
     plans: &[RefillPlan],
 ) -> Result<VersionRecord> {
-    let mut version = VersionRecord::from_bytes(stored)?;
+    let mut version = VersionRecord::from_bytes(&row.value)?;
+    let mut unload = |cargo| cargo::unload(bucket.draft, bucket.space, cargo);
     if let VersionKind::Object(object) = &mut version.kind {
-        object.content = cargo::unload(bucket.draft, bucket.space, cargo)?;
+        object.content = unload(row.cargo)?;
     }
-    bucket.resume_tiering(name, &mut version);
+    if let Some(tiering) = &mut version.tiering {
+        tiering.archived = row.archived.map(unload).transpose()?;
+    }
+    version.forget_tier();
+    bucket.queue_if_tiered(name, &mut version);
     for plan in plans {
         plan.enqueue(bucket, name, &mut version)?;
     }

@@ -13,7 +13,7 @@ use crate::bucket_range::NameRange;
 use crate::bucket_range::cargo;
 use crate::bucket_range::handover::UNDIVIDED_MAX;
 use crate::bucket_range::parcel::{self, MovedRow, Size};
-use crate::contents;
+use crate::contents::ReferencingRecord;
 use crate::error::Result;
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace};
 use crate::object::Content;
@@ -129,16 +129,21 @@ fn is_event(space: BucketSpace, (row_key, _): &Row) -> Result<bool> {
 /// Returns about what a row adds to a parcel, with its parts and payloads.
 fn measure(bucket: &BucketDraft<'_, '_>, (row_key, value): &Row) -> Decision<Size> {
     let mut size = Size { rows: 1, bytes: row_key.len() + value.len() };
-    let content = match key::parse(row_key)? {
+    match key::parse(row_key)? {
         Key::Bucket(_, BucketKey::NameIndex { row, .. }) => {
             size.add(0, bucket.draft.view().get(&row)?.map_or(0, |indexed| indexed.len()));
-            None
         }
         Key::Bucket(space, BucketKey::Upload { upload, .. }) => {
-            Some((Content::Parts { bucket: space.bucket, upload }, 0))
+            let parts = Content::Parts { bucket: space.bucket, upload };
+            size = size.plus(cargo::measure(bucket.draft, space.owner, &parts, 0)?);
         }
-        _ => contents::referenced_by(row_key, value)?,
-    };
-    let Some((content, bytes)) = content else { return Ok(size) };
-    Ok(size.plus(cargo::measure(bucket.draft, bucket.space.owner, &content, bytes)?))
+        _ => {
+            for (content, bytes) in
+                ReferencingRecord::read(row_key, value)?.iter_mut().flat_map(ReferencingRecord::contents)
+            {
+                size = size.plus(cargo::measure(bucket.draft, bucket.space.owner, content, bytes)?);
+            }
+        }
+    }
+    Ok(size)
 }

@@ -92,7 +92,7 @@ impl BucketDraft<'_, '_> {
         Ok(())
     }
 
-    /// Deletes the row of a version that leaves this key range, and releases its archived content.
+    /// Deletes the row of a version that is removed, and releases its archived content.
     pub(crate) fn forget_tiering(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
         self.delete_queue_row(key, record);
         match (record.archived(), &record.kind) {
@@ -103,15 +103,6 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    /// Queues a version that has come from another key range, where `forget_tiering` was called for it.
-    pub(crate) fn resume_tiering(&mut self, key: &str, record: &mut VersionRecord) {
-        if let Some(tiering) = &mut record.tiering {
-            tiering.archived = None;
-        }
-        record.forget_tier();
-        self.queue_if_tiered(key, record);
-    }
-
     /// Returns the class of a replica until its sender names another one.
     pub(crate) fn class_of_new_replica(&self, kind: &VersionKind) -> StorageClass {
         match kind {
@@ -120,7 +111,7 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    fn delete_queue_row(&mut self, key: &str, record: &VersionRecord) {
+    pub(crate) fn delete_queue_row(&mut self, key: &str, record: &VersionRecord) {
         if let Some(due) = due(record) {
             self.draft.delete(self.space.queued_move(due, key, record.version));
         }

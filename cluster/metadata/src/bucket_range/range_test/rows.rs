@@ -12,6 +12,7 @@ use super::groups::{Groups, SIBLING, START_MS};
 use crate::bucket::{self, Counters};
 use crate::bucket_range::message::{Message, MessageRecord};
 use crate::bucket_range::{NameRange, query};
+use crate::contents::ReferencingRecord;
 use crate::id::{BlobId, BucketId, OwnerKey, UploadId, VersionId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, Referent, ReplicationKey};
 use crate::membership::RangeRecord;
@@ -360,7 +361,13 @@ impl KeyScan<'_> {
             }
             _ => {}
         }
-        let Some((content, bytes)) = crate::contents::referenced_by(row_key, value).unwrap() else { return };
+        let Some(mut record) = ReferencingRecord::read(row_key, value).unwrap() else { return };
+        for (content, bytes) in record.contents() {
+            self.add_content(content.clone(), bytes);
+        }
+    }
+
+    fn add_content(&mut self, content: Content, bytes: u64) {
         self.rows.note_saving(&content, bytes);
         match content {
             Content::Empty => {}
