@@ -22,13 +22,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::GroupId;
 use crate::jobs::transitions::attempts::Attempts;
 use crate::jobs::transitions::mover::{Mover, Task};
+use crate::metadata::bucket_range::query::is_partial;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::transition::MoveStep;
 use crate::metadata::transition::query::{self, FoundWork, Lane, QueueRow, WorkSearch};
 use crate::metadata::view::MetadataView;
-use crate::metadata::{backup, tier};
+use crate::metadata::{backup, bucket, tier};
 
 /// The least time between two searches for work.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -184,11 +185,17 @@ impl Dispatcher {
     /// Begins the tasks of the next page of a lane. Returns whether there were any.
     async fn dispatch(&mut self, space: BucketSpace, lane: Lane, after: Option<QueueRow>) -> Result<bool> {
         let now_ms = self.client.now_ms();
-        let read =
-            move |view: &dyn MetadataView| query::queue_page(view, (space, lane), after.as_ref(), now_ms, QUEUE_PAGE);
-        let rows = self.client.read(Route::Owner(space.owner), read).await?;
+        let read = move |view: &dyn MetadataView| {
+            let rows = query::queue_page(view, (space, lane), after.as_ref(), now_ms, QUEUE_PAGE)?;
+            Ok((rows, bucket::query::bucket_by_id(view, space.owner, space.bucket)?))
+        };
+        let (mut rows, record) = self.client.read(Route::Owner(space.owner), read).await?;
         if rows.len() == QUEUE_PAGE {
             self.lanes.insert((space, lane), rows.last().cloned());
+        }
+        // The moves of a partial name cannot be finished, so each pass would commit them in vain.
+        if let Some(record) = &record {
+            rows.retain(|row| !is_partial(record, &row.key));
         }
         let mut tasks: Vec<Task> = rows.into_iter().map(|row| Task { space, lane, row }).collect();
         tasks.retain(|task| self.attempts.lock().may_begin(task, Instant::now()));

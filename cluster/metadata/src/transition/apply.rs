@@ -244,8 +244,12 @@ fn finish_moves(bucket: &mut BucketDraft<'_, '_>, versions: &[FinishedMove]) -> 
         if bucket.draft.is_full() {
             break;
         }
-        let Some(mut record) = find_queued(bucket, queued)? else { continue };
         let key = queued.key.as_str();
+        // The earlier events of a partial name arrive with its last parcel, and the event of this move must follow them.
+        if bucket.check_name(key)?.is_err() {
+            continue;
+        }
+        let Some(mut record) = find_queued(bucket, queued)? else { continue };
         let (goal, event) = match record.goal() {
             TieringGoal::Transition { class } => {
                 record.options.storage_class = class;

@@ -1,17 +1,29 @@
 //! Tests of names that exceed a parcel: their limits, and what the model does not reach.
 
+use bytes::Bytes;
+
+use super::client::versions_of;
 use super::groups::Groups;
+use super::model::TARGET;
 use super::requests::notifications;
 use super::rows::Rows;
 use super::{BUSY, at};
 use crate::bucket::{BucketSetting, Versioning};
 use crate::bucket_range::recovery::{RecoveryChange, Stage};
 use crate::bucket_range::{Edge, Goal, RangeChange, RangeMove};
-use crate::notification::EventRequest;
-use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
-use crate::object::external;
-use crate::outcome::Outcome;
+use crate::id::BlobId;
+use crate::key::BucketSpace;
+use crate::notification::{self, EventKind, EventRequest};
+use crate::object::VersionOptions;
+use crate::object::command::{DeleteObject, NewContent, VersionSelector, WriteCondition};
+use crate::object::external::{self, BodyResult};
+use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
+use crate::source::source_test::{SOURCE, adoption, set_source};
+use crate::storage_class::StorageClass;
+use crate::testing::put_object;
+use crate::transition::{FinishedMove, MoveStep, QueuedVersion, RestoreObject};
+use crate::usage::DAY_MS;
 
 /// Returns a bucket in which `m` has this many versions of 128 KiB, between two small names.
 fn with_large_name(versions: usize) -> Groups {
@@ -126,6 +138,57 @@ fn a_large_name_does_not_begin_to_move_while_an_external_body_waits() {
     let split = groups.begin_move(home.bucket, Edge::Upper, at("b")).unwrap();
     assert_eq!(groups.step(&split), BUSY);
     assert_eq!(groups.holder("zz"), Some(home));
+}
+
+#[test]
+fn the_body_of_a_partial_name_is_not_settled() {
+    let mut groups = with_large_name(0);
+    let home = groups.home;
+    groups.commit(home.owner, set_source(home.bucket, None, Some(SOURCE)));
+    assert_eq!(groups.commit(home.owner, adoption(home.bucket, "m", 1, None)), Outcome::Done);
+    (0..20).for_each(|_| groups.put_inline("m", 128 << 10));
+    let split = begin_large_name(&mut groups);
+
+    let view = groups.view(home.owner);
+    let listed = external::query::page(view, home, None, 1).unwrap().remove(0);
+    let content = NewContent::inline(BlobId::new(home.owner, groups.now_ms, 1), Bytes::from_static(b"x"));
+    let settle = external::tests::settlement(view, &listed.id, BodyResult::Copied { content, md5: [7; 16] });
+    assert_eq!(groups.commit(home.owner, settle), Outcome::Refused(Refusal::NoSuchVersion));
+
+    groups.run_move(&split);
+    let target = groups.holder("m").unwrap();
+    assert_eq!(external::query::page(groups.view(target.owner), target, None, 9).unwrap().len(), 1);
+}
+
+#[test]
+fn the_restore_of_a_partial_name_ends_after_its_earlier_events_have_arrived() {
+    let mut groups = with_large_name(20);
+    let home = groups.home;
+    let OwnerChange::SetNotifications(mut set) = notifications(home.bucket, None) else { panic!() };
+    set.notifications.rules[0].events = vec!["s3:ObjectRestore:*".to_owned()];
+    groups.commit(home.owner, OwnerChange::SetNotifications(set));
+    let options = VersionOptions { storage_class: StorageClass::GLACIER, ..VersionOptions::default() };
+    let put = OwnerChange::PutObject { options, event: EventKind::Put, put: put_object(home.bucket, "m") };
+    groups.commit(home.owner, put);
+    let latest =
+        |groups: &Groups, range: BucketSpace| versions_of(groups.view(range.owner), range, "m").remove(0).record;
+    let version = latest(&groups, home).version;
+    let restore = RestoreObject { bucket: home.bucket, key: "m".to_owned(), version, days: None, day_ms: DAY_MS };
+    groups.commit(home.owner, OwnerChange::RestoreObject(restore));
+
+    let split = begin_large_name(&mut groups);
+    let target = home.sibling(split.target);
+    let ticket = latest(&groups, target).ticket().unwrap();
+    let queued = QueuedVersion { key: "m".to_owned(), version, ticket };
+    let step = MoveStep::FinishMoves { versions: vec![FinishedMove { queued, keeps_archived: false, tier: None }] };
+    let finish = OwnerChange::MoveVersions { bucket: target.bucket, step };
+    groups.commit(target.owner, finish.clone());
+    groups.run_move(&split);
+    groups.commit(target.owner, finish);
+
+    let events = notification::query::events(groups.view(target.owner), target.owner, TARGET, 9).unwrap();
+    let kinds: Vec<EventKind> = events.iter().map(|(_, event)| event.kind).collect();
+    assert_eq!(kinds, [EventKind::RestoreBegun, EventKind::RestoreCompleted]);
 }
 
 #[test]

@@ -198,6 +198,8 @@ fn put_parts(
 pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleBody) -> Decision<Outcome> {
     let id = &settle.body.id;
     let mut bucket = BucketDraft::open_objects(draft, owner, id.bucket)?;
+    // A mirror would be sent the wrong version of a partial name, whose latest one may be in the other range.
+    bucket.check_name(&id.key)?.map_err(|_| Refusal::NoSuchVersion)?;
     let found = query::body(bucket.draft.view(), owner, id)?.ok_or(Refusal::NoSuchVersion)?;
     let FoundBody { mut version, etag, mut part, content: Content::External { mut body }, bytes } = found else {
         return Err(Refusal::NoSuchVersion.into());
