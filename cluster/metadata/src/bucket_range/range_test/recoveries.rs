@@ -287,6 +287,29 @@ fn a_recount_without_some_keys_adds_lost_loans_and_removes_none() {
 }
 
 #[test]
+fn a_recount_without_a_key_keeps_what_that_key_has_borrowed_from_a_borrower() {
+    let mut groups = Groups::new(true);
+    let home = groups.home;
+    let unreadable = groups.split(Edge::Upper, at("t"));
+    let middle = groups.split(Edge::Upper, at("m"));
+    groups.put_blob("a");
+    groups.copy("a", "n");
+    groups.copy("n", "x");
+    groups.delete(home, "a", VersionSelector::Latest);
+
+    let keys = groups.keys();
+    groups.settle_messages(&keys);
+    groups.run_recount(&keys, Recount::from_remaining(keys.iter().copied().filter(|key| *key != unreadable.owner)));
+    groups.delete(middle, "n", VersionSelector::Latest);
+    groups.deliver_all();
+    assert!(groups.group(home.owner).freed.is_empty());
+
+    groups.delete(unreadable, "x", VersionSelector::Latest);
+    groups.deliver_all();
+    assert_eq!(groups.group(home.owner).freed.len(), 1);
+}
+
+#[test]
 fn a_home_that_has_lost_its_first_move_is_not_deleted_and_expires_nothing() {
     let mut groups = Groups::new(true);
     let home = groups.home;

@@ -77,8 +77,8 @@ impl Recount {
         Self { cursors, open: BTreeMap::new(), has_all_keys: true }
     }
 
-    /// Like `new`, for a user whose other keys cannot be read. These may have borrowed any blob, so the key in the id of
-    /// a blob never gets fewer loans.
+    /// Like `new`, for a user whose other keys cannot be read. These may have borrowed any blob from any key, so no key
+    /// gets fewer loans.
     pub fn from_remaining(keys: impl IntoIterator<Item = OwnerKey>) -> Self {
         Self { has_all_keys: false, ..Self::new(keys) }
     }
@@ -106,9 +106,10 @@ impl Recount {
                     at_owner = reference;
                     continue;
                 }
-                borrowers += u64::from(reference.count > reference.lent);
-                if reference.lent > 0 || reference.lender != Some(blob.owner()) {
-                    corrections.entry(key).or_default().push(LoanCount { blob, lent: 0 });
+                let lent = if self.has_all_keys { 0 } else { reference.lent };
+                borrowers += u64::from(reference.count > reference.lent || lent > 0);
+                if reference.lent != lent || reference.lender != Some(blob.owner()) {
+                    corrections.entry(key).or_default().push(LoanCount { blob, lent });
                 }
             }
             if !self.has_all_keys {
