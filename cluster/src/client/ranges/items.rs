@@ -1,16 +1,19 @@
 //! Commits a command with items, such as the keys of a DeleteObjects request, in all the key ranges that hold their names.
 //!
 //! Invariant: the items of one name go into one command, in their order. Every commit that has begun is awaited.
+//! If a range fails, the other ranges of that round still decide their items, and no further round follows.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use futures::future::{join_all, try_join_all};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 
 use crate::client::MetadataClient;
 use crate::client::proposer::Attempts;
 use crate::client::ranges::commit::Envelope;
-use crate::client::ranges::{InRange, RANGES_AT_ONCE, busy_error, unexpected};
+use crate::client::ranges::{RANGES_AT_ONCE, busy_error, unexpected};
 use crate::error::{Error, ErrorKind, Result};
+use crate::id::BucketId;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::notification::EventRequest;
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -40,26 +43,15 @@ impl MetadataClient {
     async fn commit_open_items(
         &self,
         request: Option<&EventRequest>,
-        mut bucket: BucketSpace,
+        bucket: BucketSpace,
         change: &OwnerChange,
         results: &mut ItemResults,
     ) -> Result<Option<Refusal>> {
         let mut attempts = Attempts::new();
-        while let open = results.open()
-            && !open.is_empty()
-        {
-            let mut lookups = Vec::new();
-            for name in self.names_in_different_ranges(bucket, change, &open) {
-                lookups.push(self.locate(bucket, name));
-            }
-            let mut ranges = Vec::new();
-            for located in try_join_all(lookups).await? {
-                let Some(range) = located else { return Ok(Some(Refusal::NoSuchBucket)) };
-                // The cached map is found by the home.
-                bucket = range.home();
-                ranges.push(*range);
-            }
-            if let Some(refusal) = self.commit_in_ranges(request, &ranges, change, results).await? {
+        while let Some(home) = results.home_if_open().map(|home| bucket.sibling(home)) {
+            let open = results.open();
+            let by_route = self.group_by_route(home, change, &open).await?;
+            if let Some(refusal) = self.commit_in_ranges(request, home, change, by_route, results).await? {
                 return Ok(Some(refusal));
             }
             if results.open().len() < open.len() {
@@ -71,54 +63,76 @@ impl MetadataClient {
         Ok(None)
     }
 
-    /// Returns the name of one open item for each of the next ranges, according to the cached routes. Without them, it
-    /// returns only the first name.
-    fn names_in_different_ranges<'c>(
-        &self,
-        bucket: BucketSpace,
-        change: &'c OwnerChange,
-        open: &[usize],
-    ) -> Vec<&'c str> {
-        let known = self.inner.range_maps.find(&bucket.into());
-        let range_of = |name: &str| Some(known.as_ref()?.next_route(name, &[])?.range);
-        let mut ranges = BTreeSet::new();
-        let names = open.iter().map(|position| item_name(change, *position));
-        names.filter(|name| ranges.insert(range_of(name))).take(RANGES_AT_ONCE).collect()
+    /// Groups the positions of items by the range to which the routes of their names lead.
+    async fn group_by_route(&self, home: BucketSpace, change: &OwnerChange, open: &[usize]) -> Result<Vec<Vec<usize>>> {
+        let known = match self.inner.range_maps.find(&home.into()) {
+            None => self.load_map(home, &home.into()).await?,
+            cached => cached,
+        };
+        // Other requests correct the routes at any time, so each name is looked up only once.
+        let mut by_name = BTreeMap::<&str, Vec<usize>>::new();
+        for &position in open {
+            by_name.entry(item_name(change, position)).or_default().push(position);
+        }
+        let mut by_route = BTreeMap::<Option<BucketId>, Vec<usize>>::new();
+        for (name, positions) in by_name {
+            let route = known.as_ref().and_then(|known| known.next_route(name, &[]));
+            by_route.entry(route.map(|route| route.range)).or_default().extend(positions);
+        }
+        Ok(by_route.into_values().collect())
     }
 
-    /// Commits the open items that these ranges hold, in all ranges at once.
+    /// Commits each group of items, several at once. It begins no further one after `RANGES_AT_ONCE` failures, because
+    /// each of them may take seconds.
     async fn commit_in_ranges(
         &self,
         request: Option<&EventRequest>,
-        ranges: &[InRange<()>],
+        home: BucketSpace,
         change: &OwnerChange,
+        mut waiting: Vec<Vec<usize>>,
         results: &mut ItemResults,
     ) -> Result<Option<Refusal>> {
-        let mut open = results.open();
-        let mut commits = Vec::new();
-        for range in ranges {
-            let Some(names) = range.names() else { continue };
-            let positions: Vec<usize> = open.extract_if(.., |at| names.contains(item_name(change, *at))).collect();
-            if !positions.is_empty() {
-                let mut part = with_items(change, &positions);
-                part.readdress(range.bucket.id);
-                let commit = self.commit_at(Envelope::new(request), range.owner, part);
-                commits.push(async move { (positions, commit.await) });
-            }
-        }
+        let mut running = FuturesUnordered::new();
         let mut refusal = None;
         let mut errors = Vec::new();
-        for (positions, committed) in join_all(commits).await {
-            match committed {
-                Ok(Outcome::Refused(Refusal::OtherRange { .. })) => {}
-                Ok(Outcome::Refused(other)) => refusal = Some(other),
-                Ok(outcome) => results.fill(&positions, outcome)?,
-                Err(error) => errors.push(error),
+        loop {
+            if running.len() < RANGES_AT_ONCE
+                && errors.len() < RANGES_AT_ONCE
+                && refusal.is_none()
+                && let Some(positions) = waiting.pop()
+            {
+                running.push(self.commit_in_range(request, home, change, positions));
+                continue;
+            }
+            match running.next().await {
+                None => break,
+                Some(Ok((_, Outcome::Refused(Refusal::OtherRange { .. })))) => {}
+                Some(Ok((_, Outcome::Refused(other)))) => refusal = Some(other),
+                Some(Ok((positions, outcome))) => errors.extend(results.fill(&positions, outcome).err()),
+                Some(Err(error)) => errors.push(error),
             }
         }
         // Any other error would tell the caller that nothing has changed.
         let error = errors.into_iter().max_by_key(|error| error.kind() == ErrorKind::OutcomeUnknown);
         error.map_or(Ok(refusal), Err)
+    }
+
+    /// Commits those of the items that lie in the same range as the first. Returns their positions with the outcome.
+    async fn commit_in_range(
+        &self,
+        request: Option<&EventRequest>,
+        home: BucketSpace,
+        change: &OwnerChange,
+        mut positions: Vec<usize>,
+    ) -> Result<(Vec<usize>, Outcome)> {
+        let Some(range) = self.locate(home, item_name(change, positions[0])).await? else {
+            return Ok((positions, Outcome::Refused(Refusal::NoSuchBucket)));
+        };
+        let names = range.names();
+        positions.retain(|position| names.as_ref().is_some_and(|names| names.contains(item_name(change, *position))));
+        let mut part = with_items(change, &positions);
+        part.readdress(range.bucket.id);
+        Ok((positions, self.commit_at(Envelope::new(request), range.owner, part).await?))
     }
 }
 
@@ -161,12 +175,17 @@ impl ItemResults {
         }))
     }
 
+    /// Returns the id of the bucket's home while any item is open.
+    fn home_if_open(&self) -> Option<BucketId> {
+        homes_of_open(&self.0).flatten().next()
+    }
+
     fn has_any(&self) -> bool {
-        are_open(&self.0).any(|is_open| !is_open)
+        homes_of_open(&self.0).any(|home| home.is_none())
     }
 
     fn open(&self) -> Vec<usize> {
-        are_open(&self.0).enumerate().filter(|(_, is_open)| *is_open).map(|(position, _)| position).collect()
+        homes_of_open(&self.0).enumerate().filter(|(_, home)| home.is_some()).map(|(position, _)| position).collect()
     }
 
     /// Enters the results of a command that had the items at these positions.
@@ -189,11 +208,11 @@ impl ItemResults {
 
 /// Returns whether another range has to decide some items of a command.
 pub(super) fn has_open_items(outcome: &Outcome) -> bool {
-    are_open(outcome).any(|is_open| is_open)
+    homes_of_open(outcome).any(|home| home.is_some())
 }
 
-/// Tells for each result of a command with items whether another range has to decide it.
-fn are_open(outcome: &Outcome) -> impl Iterator<Item = bool> {
+/// Returns for each result of a command with items the home of its bucket if another range has to decide it.
+fn homes_of_open(outcome: &Outcome) -> impl Iterator<Item = Option<BucketId>> {
     let (deleted, imported): (&[_], &[_]) = match outcome {
         Outcome::ObjectsDeleted(results) => (results, &[]),
         Outcome::VersionsImported(results) => (&[], results),
@@ -201,5 +220,8 @@ fn are_open(outcome: &Outcome) -> impl Iterator<Item = bool> {
     };
     let refusals =
         deleted.iter().map(|each| each.as_ref().err()).chain(imported.iter().map(|each| each.as_ref().err()));
-    refusals.map(|refusal| matches!(refusal, Some(Refusal::OtherRange { .. })))
+    refusals.map(|refusal| match refusal {
+        Some(Refusal::OtherRange { home }) => Some(*home),
+        _ => None,
+    })
 }
