@@ -38,7 +38,7 @@ use tokio::time::Instant;
 
 use crate::client::proposer::Proposer;
 use crate::client::quota::UsageCache;
-use crate::client::ranges::{MapCache, QuotaReadings};
+use crate::client::ranges::{MapCache, QuotaReadings, SharedDeliveries};
 use crate::client::reader::Reader;
 use crate::client::recent_reads::SystemProgress;
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
@@ -101,6 +101,7 @@ struct ClientParts {
     usage_cache: UsageCache,
     range_maps: MapCache,
     quota_readings: QuotaReadings,
+    deliveries: SharedDeliveries,
     system_progress: SystemProgress,
 }
 
@@ -136,6 +137,7 @@ impl MetadataClient {
                 usage_cache,
                 range_maps: MapCache::default(),
                 quota_readings: QuotaReadings::default(),
+                deliveries: SharedDeliveries::default(),
                 system_progress: SystemProgress::default(),
             }),
         }

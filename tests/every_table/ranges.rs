@@ -5,7 +5,7 @@ use std::path::Path;
 
 use onggi_cluster::id::{BucketId, RequestId, UserId};
 use onggi_cluster::metadata::bucket_range::message::{Message, MessageRecord};
-use onggi_cluster::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeChange, RangeMove};
+use onggi_cluster::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeChange, RangeMove, Replaces};
 use onggi_cluster::metadata::key::table::Delete;
 use onggi_cluster::metadata::key::{BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey};
 use onggi_cluster::metadata::object::command::{DeleteObject, VersionSelector, WriteCondition};
@@ -168,7 +168,7 @@ async fn step(store: &Store, home: BucketSpace, epoch: u64, target: BucketId, bo
 async fn forward(store: &Store, source: BucketSpace, target: BucketSpace, change: OwnerChange) {
     let mut id: [u8; 16] = rand::random();
     id[..6].copy_from_slice(&store.now_ms().to_be_bytes()[2..]);
-    let forward = Forward::new(RequestId(id), target, &change);
+    let forward = Forward::new(RequestId(id), target, &change, Replaces::Any);
     store.commit(source.owner, OwnerChange::ChangeRange(RangeChange::Forward(forward))).await;
 }
 

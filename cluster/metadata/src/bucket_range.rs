@@ -29,7 +29,7 @@ use crate::id::{BucketId, OwnerKey, RequestId};
 use crate::replication::DestinationId;
 use crate::replication::marks::ClockRange;
 
-pub use forward::{AnswerRecord, Forward};
+pub use forward::{AnswerRecord, Forward, Replaces};
 pub use range_view::RangeView;
 pub use settings::SettingsCopy;
 

@@ -11,7 +11,7 @@ use crate::id::{GroupId, RequestId, VersionId};
 use crate::losses::{Losses, LostContent, LostKind};
 use crate::metadata::bucket::{BucketSetting, Versioning};
 use crate::metadata::bucket_range::message::{LinkRecord, Message, MessageRecord};
-use crate::metadata::bucket_range::{Edge, Forward, Goal, NameRange, ParcelLimit, RangeMove, query};
+use crate::metadata::bucket_range::{Edge, Forward, Goal, NameRange, ParcelLimit, RangeMove, Replaces, query};
 use crate::metadata::key::{Key, OwnerTableKey};
 use crate::metadata::object::command::{PutObject, VersionSelector};
 use crate::metadata::object::{self, VersionKind};
@@ -101,7 +101,8 @@ async fn a_backup_leaves_out_a_message_that_has_taken_effect() {
     let metadata = cluster.metadata();
     let home = create_bucket(&metadata).await;
     let range = split(&metadata, home).await;
-    let forward = Forward::new(RequestId([1; 16]), range, &OwnerChange::put_object(put_object(range.bucket, "z")));
+    let put = OwnerChange::put_object(put_object(range.bucket, "z"));
+    let forward = Forward::new(RequestId([1; 16]), range, &put, Replaces::Any);
     assert_eq!(metadata.commit_range(home.owner, RangeChange::Forward(forward)).await.unwrap(), Outcome::Done);
     let read = move |view: &dyn MetadataView| query::waiting_messages(view, home.owner, range.owner);
     let (link, messages) = metadata.read(Route::Owner(home.owner), read).await.unwrap();

@@ -18,6 +18,7 @@ pub(crate) mod reconciliation;
 mod removal;
 mod routes;
 mod settings;
+mod shared_runs;
 
 use std::sync::Arc;
 
@@ -40,6 +41,7 @@ use crate::metadata::view::MetadataView;
 
 pub use all::AllRanges;
 pub(crate) use courier::Interest;
+pub(super) use courier::SharedDeliveries;
 pub(super) use map_cache::MapCache;
 pub(super) use quota::QuotaReadings;
 

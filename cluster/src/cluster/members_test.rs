@@ -15,6 +15,7 @@ use onggi_types::format::Level;
 use tokio::time::Instant;
 
 use super::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
+use crate::SpreadBuckets;
 use crate::client::Route;
 use crate::data::testing::faulty_disk::{Faults, FaultyDisk};
 use crate::data::testing::test_nodes;
@@ -66,6 +67,7 @@ struct Nodes {
     /// The newest format level that the nodes which are started next support.
     newest_level: Level,
     raft: RaftOptions,
+    spread_buckets: SpreadBuckets,
 }
 
 impl Nodes {
@@ -86,7 +88,10 @@ impl Nodes {
         let running = BTreeMap::new();
         let faults = BTreeMap::new();
         let raft = RaftOptions { start_timeout: WAIT_MAX, ..RaftOptions::default() };
-        let mut nodes = Self { network, directories, running, faults, authority, gone_after, newest_level, raft };
+        // Most tests write under the keys of users.
+        let spread_buckets = SpreadBuckets::Never;
+        let mut nodes =
+            Self { network, directories, running, faults, authority, gone_after, newest_level, raft, spread_buckets };
         nodes.run(FIRST).await;
         initialize(nodes.on(FIRST)).await;
         let membership = nodes.on(FIRST).membership().expect("is a member");
@@ -126,8 +131,7 @@ impl Nodes {
             node,
             newest_level: self.newest_level,
             groups: 4,
-            // These tests write under the keys of users.
-            spread_buckets: crate::SpreadBuckets::Never,
+            spread_buckets: self.spread_buckets,
             // These tests choose the key ranges themselves.
             range_entries_max: 0,
             gone_after: self.gone_after,
@@ -166,6 +170,12 @@ impl Nodes {
     async fn stop(&mut self, node: NodeId) {
         self.network.stop(node);
         self.running.remove(&node).unwrap().stop().await;
+    }
+
+    async fn stop_all(mut self) {
+        while let Some(node) = self.running.keys().next().copied() {
+            self.stop(node).await;
+        }
     }
 
     async fn admit(&self, node: NodeId) {

@@ -13,7 +13,7 @@ use crate::bucket_range::message::{self, Message};
 use crate::bucket_range::scope::Scope;
 use crate::bucket_range::{NameLockRecord, query};
 use crate::field::{Field, Record};
-use crate::id::{BucketId, OwnerKey, RequestId};
+use crate::id::{BucketId, OwnerKey, RequestId, VersionId};
 use crate::key::{BucketSpace, OwnerSpace};
 use crate::notification::{EventKind, EventRequest};
 use crate::object::command::{CopyObject, NewContent, PutObject, VersionSelector, WriteCondition};
@@ -22,7 +22,7 @@ use crate::object::rename::{self, Rename};
 use crate::object::{self, Content, ObjectRecord, VersionKind, VersionOptions, VersionRecord, external, references};
 use crate::outcome::{ObjectWritten, Outcome, Refusal};
 use crate::owner_change::OwnerChange;
-use crate::view::KeyRange;
+use crate::view::{KeyRange, MetadataView};
 
 /// How long a forwarded write may take to arrive. A later one could replace what its client has written since.
 const DELIVERY_MS_MAX: u64 = 10_000;
@@ -39,11 +39,31 @@ pub struct Forward {
     pub target_bucket: BucketId,
     /// An encoded `OwnerChange`: a copy, a rename, or a change with new bytes.
     change: Bytes,
+    replaces: Replaces,
 }
 
 impl Forward {
-    pub fn new(id: RequestId, target: BucketSpace, change: &OwnerChange) -> Self {
-        Self { id, target: target.owner, target_bucket: target.bucket, change: encode(change) }
+    pub fn new(id: RequestId, target: BucketSpace, change: &OwnerChange, replaces: Replaces) -> Self {
+        Self { id, target: target.owner, target_bucket: target.bucket, change: encode(change), replaces }
+    }
+}
+
+/// The object that a forwarded write may replace. If the name has another one, the write is refused with `RangeBusy`: its
+/// client may have got an error, and have written that object since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum Replaces {
+    /// The latest version that the proposer has found, or `None` if the name had no version.
+    #[tag(1)]
+    Seen(Option<VersionId>),
+    #[tag(2)]
+    Any,
+}
+
+impl Replaces {
+    /// Returns what a write replaces that arrives now.
+    pub fn read(view: &dyn MetadataView, range: BucketSpace, name: &str) -> crate::error::Result<Self> {
+        let latest = object::query::version(view, range.owner, range.bucket, name, VersionSelector::Latest)?;
+        Ok(Self::Seen(latest.map(|(record, _)| record.version)))
     }
 }
 
@@ -67,6 +87,7 @@ pub struct ForwardedWrite {
     freed_bytes: u64,
     /// The range and the name that a rename has locked.
     renamed: Option<(BucketId, String)>,
+    replaces: Replaces,
 }
 
 impl ForwardedWrite {
@@ -108,7 +129,7 @@ pub(super) fn send(draft: &mut Draft<'_>, owner: OwnerKey, forward: &Forward) ->
     }
     let mut write = ForwardedWrite {
         id: forward.id,
-        deadline_ms: draft.time_ms + DELIVERY_MS_MAX,
+        deadline_ms: draft.earliest_ms + DELIVERY_MS_MAX,
         bucket: forward.target_bucket,
         change: Bytes::new(),
         cargo: Cargo::None,
@@ -119,6 +140,7 @@ pub(super) fn send(draft: &mut Draft<'_>, owner: OwnerKey, forward: &Forward) ->
         other_ranges_bytes: draft.other_ranges_bytes,
         freed_bytes: 0,
         renamed: None,
+        replaces: forward.replaces,
     };
     let mut change = match decode(&forward.change)? {
         OwnerChange::CopyObject { options, copy } => load_copy(draft, owner, &mut write, options, copy)?,
@@ -268,12 +290,19 @@ pub(super) fn receive(
     let ForwardedWrite { id, bytes, .. } = write;
     // The retry of a rename waits for the lock on its source, so it cannot overtake the first attempt.
     let may_be_overtaken = is_abandoned && !write.is_rename();
-    let content = cargo::unload(draft, BucketSpace::new(owner, write.bucket), write.cargo)?;
+    let range = BucketSpace::new(owner, write.bucket);
+    let content = cargo::unload(draft, range, write.cargo)?;
     let mut change = decode(&write.change)?;
     if let Some(new) = change.new_content_mut() {
         *new = NewContent { bytes, content: content.clone(), ..NewContent::empty() };
     }
-    let decided = if may_be_overtaken || draft.earliest_ms > write.deadline_ms {
+    let is_overtaken = match (&change, write.replaces) {
+        (OwnerChange::PutObject { put, .. }, seen @ Replaces::Seen(_)) => {
+            Replaces::read(draft.view(), range, &put.key)? != seen
+        }
+        _ => false,
+    };
+    let decided = if is_overtaken || may_be_overtaken || draft.earliest_ms > write.deadline_ms {
         Err(Refusal::RangeBusy)
     } else {
         draft.attempt(change.scope(), |draft| {

@@ -9,7 +9,10 @@ use rows::{Name, Rows};
 
 use crate::bucket::{self, BucketSetting, Versioning};
 use crate::bucket_range::map::{MOVES_MAX, MapChange, RANGES_MAX};
-use crate::bucket_range::{Edge, Forward, Goal, Heirs, NameRange, ParcelLimit, Phase, RangeChange, RangeMove, query};
+use crate::bucket_range::scope::Scope;
+use crate::bucket_range::{
+    Edge, Forward, Goal, Heirs, NameRange, ParcelLimit, Phase, RangeChange, RangeMove, Replaces, query,
+};
 use crate::id::{BlobId, BucketId, RequestId, UserId};
 use crate::key::BucketSpace;
 use crate::notification;
@@ -31,6 +34,7 @@ mod nameless;
 mod recoveries;
 mod reports;
 mod requests;
+mod restores;
 mod rows;
 
 const BUSY: Outcome = Outcome::Refused(Refusal::RangeBusy);
@@ -462,7 +466,9 @@ fn a_closed_bucket_refuses_names_settings_and_parcels_until_it_is_opened() {
 /// Forwards a change from `sender` to `target`, without delivering it.
 fn forward(groups: &mut Groups, sender: BucketSpace, target: BucketSpace, change: &OwnerChange) -> RequestId {
     let id = groups.new_request_id();
-    let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, change)));
+    let (Scope::Name { name, .. } | Scope::Rename { target: name, .. }) = change.scope() else { panic!("{change:?}") };
+    let replaces = Replaces::read(groups.view(target.owner), target, name).unwrap();
+    let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, change, replaces)));
     let mut command = groups.command(sender.owner, forward);
     let counters = bucket::query::counters(groups.view(sender.owner), sender.owner, sender.bucket).unwrap();
     command.other_ranges_bytes = Some(counters.bytes);
@@ -529,23 +535,67 @@ fn a_blob_that_is_written_while_its_loan_is_on_its_way_counts_once() {
     assert_eq!(Rows::check(&groups).referenced_blobs().len(), 1);
 }
 
+/// Returns a PUT of `x` in the range `upper`, whose bytes belong to the home.
+fn put_with_blob_of_home(groups: &Groups, upper: BucketSpace) -> OwnerChange {
+    let content = NewContent::in_volume(BlobId::new(groups.home.owner, 1, 0), 100, 10);
+    OwnerChange::put_object(PutObject { content, ..put_object(upper.bucket, "x") })
+}
+
+fn assert_is_refused(groups: &Groups, target: BucketSpace, forward: RequestId, target_bytes: u64) {
+    let view = groups.view(target.owner);
+    assert_eq!(query::answer(view, target.owner, forward).unwrap(), Some(BUSY));
+    assert_eq!(bucket::query::counters(view, target.owner, target.bucket).unwrap().bytes, target_bytes);
+    assert!(Rows::check(groups).referenced_blobs().is_empty());
+}
+
 #[test]
-fn an_abandoned_write_does_not_replace_the_retry_of_its_client() {
+fn an_abandoned_write_is_refused() {
     let mut groups = Groups::new(false);
     let home = groups.home;
     let upper = groups.split(Edge::Upper, at("m"));
-    let content = NewContent::in_volume(BlobId::new(home.owner, 1, 0), 100, 10);
-    let put = OwnerChange::put_object(PutObject { content, ..put_object(upper.bucket, "x") });
+    let put = put_with_blob_of_home(&groups, upper);
     let id = forward(&mut groups, home, upper, &put);
-    groups.put_inline("x", 10);
 
     let (link, messages) = query::waiting_messages(groups.view(home.owner), home.owner, upper.owner).unwrap();
     let first = link.acknowledged + 1;
     groups.commit_range(upper.owner, RangeChange::Deliver { from: home.owner, first, messages, are_abandoned: true });
     groups.deliver_all();
-    assert_eq!(query::answer(groups.view(upper.owner), upper.owner, id).unwrap(), Some(BUSY));
-    assert_eq!(bucket::query::counters(groups.view(upper.owner), upper.owner, upper.bucket).unwrap().bytes, 10);
-    assert!(Rows::check(&groups).referenced_blobs().is_empty());
+    assert_is_refused(&groups, upper, id, 0);
+}
+
+#[test]
+fn a_forwarded_write_does_not_replace_a_later_write_whoever_delivers_it() {
+    for (is_rename, has_object) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut groups = Groups::new(false);
+        let home = groups.home;
+        groups.put_inline("a", 30);
+        let upper = groups.split(Edge::Upper, at("m"));
+        if has_object {
+            groups.put_inline("x", 20);
+        }
+        let change = if is_rename { rename(home.bucket, "a", "x") } else { put_with_blob_of_home(&groups, upper) };
+        let id = forward(&mut groups, home, upper, &change);
+        groups.put_inline("x", 10);
+        groups.deliver_all();
+        assert_is_refused(&groups, upper, id, 10);
+        assert_eq!(groups.holder("a"), Some(home));
+        assert!(Rows::check(&groups).by_name.contains_key(&Name::Main("a".to_owned())));
+    }
+}
+
+#[test]
+fn a_forwarded_write_expires_in_time_although_the_clock_of_its_proposer_is_uncertain() {
+    let mut groups = Groups::new(false);
+    let home = groups.home;
+    let upper = groups.split(Edge::Upper, at("m"));
+    let id = groups.new_request_id();
+    let forward = Forward::new(id, upper, &put_with_blob_of_home(&groups, upper), Replaces::Any);
+    let mut command = groups.command(home.owner, OwnerChange::ChangeRange(RangeChange::Forward(forward)));
+    command.latest_ms = Some(command.time_ms + 2 * 60 * 60 * 1000);
+    assert_eq!(groups.apply(command), Outcome::Done);
+    groups.now_ms += 60_000;
+    groups.deliver_all();
+    assert_is_refused(&groups, upper, id, 0);
 }
 
 #[test]

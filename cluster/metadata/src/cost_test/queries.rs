@@ -7,7 +7,7 @@ use super::trees::{SESSION, at, entry, path};
 use super::*;
 use crate::account::iam::{self, ListIdentities, Term};
 use crate::account::{self, UserRecord, person, team};
-use crate::bucket_range::{self, Edge, NameRange, RangeView, SettingsCopy};
+use crate::bucket_range::{self, Edge, NameRange, RangeView, Replaces, SettingsCopy};
 use crate::expiry::LatestTime;
 use crate::id::{EntryId, GrantId, LinkId, NodeId, TokenId, VolumeId};
 use crate::key::{BucketSpace, SystemSpace};
@@ -312,6 +312,7 @@ fn measure_ranges(bed: &mut Bed) {
         bucket_range::query::range_ids(view, UserId::ROOT, home.bucket);
         bucket_range::query::ranged_users(view);
         SettingsCopy::read(view, home);
+        Replaces::read(view, home, "key/001");
         RangeView::new(view, home.owner, &record).get(&home.object("key/001"));
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::bucket;
 use crate::bucket_range::recovery::{RecoveryChange, Repair, Stage};
-use crate::bucket_range::{BucketRange, Edge, Forward, Goal, ParcelLimit, RangeMove, SettingsCopy, query};
+use crate::bucket_range::{BucketRange, Edge, Forward, Goal, ParcelLimit, RangeMove, Replaces, SettingsCopy, query};
 use crate::key::BucketSpace;
 use crate::object::command::WriteCondition;
 use crate::testing::put_object;
@@ -109,7 +109,10 @@ fn rename(bed: &mut Bed, source: &str, target: &str) {
         target_condition: WriteCondition::None,
         random: 1,
     };
-    bed.flat((home(), RangeChange::Forward(Forward::new(RequestId(id(bed.requests)), upper(), &rename))));
+    bed.flat((
+        home(),
+        RangeChange::Forward(Forward::new(RequestId(id(bed.requests)), upper(), &rename, Replaces::Seen(None))),
+    ));
     deliver(bed, home(), upper());
     deliver(bed, upper(), home());
 }

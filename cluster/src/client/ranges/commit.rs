@@ -14,7 +14,7 @@ use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, OwnerKey};
 use crate::metadata::bucket_range::scope::Scope;
-use crate::metadata::bucket_range::{Forward, RangeChange, query};
+use crate::metadata::bucket_range::{Forward, RangeChange, Replaces, query};
 use crate::metadata::command::{Change, Command};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::notification::EventRequest;
@@ -22,6 +22,27 @@ use crate::metadata::object::Content;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::ReplicaContent;
+
+/// After losing this many races, a forwarded write replaces any version. A name that others keep writing would otherwise
+/// never take it.
+const LOST_RACES_MAX: u32 = 2;
+
+/// Counts how often others have written a name between the attempts of a write.
+#[derive(Default)]
+struct Races {
+    last_seen: Option<Replaces>,
+    lost: u32,
+}
+
+impl Races {
+    /// Returns what the next attempt may replace.
+    fn next_attempt(&mut self, seen: Replaces) -> Replaces {
+        if self.last_seen.replace(seen).is_some_and(|last| last != seen) {
+            self.lost += 1;
+        }
+        if self.lost < LOST_RACES_MAX { seen } else { Replaces::Any }
+    }
+}
 
 /// What a command carries besides its change and its time.
 #[derive(Clone, Copy, Default)]
@@ -126,11 +147,12 @@ impl MetadataClient {
     ) -> BoxFuture<'a, Result<Outcome>> {
         Box::pin(async move {
             let mut attempts = Attempts::new();
+            let mut races = Races::default();
             loop {
                 let outcome = match change.scope() {
                     Scope::Items { .. } => return self.commit_items(envelope.request, bucket, change, None).await,
                     Scope::Name { name, .. } | Scope::Rename { target: name, .. } => {
-                        match self.locate(bucket, name).await? {
+                        match self.locate_target(bucket, name, &mut races).await? {
                             Some(target) => self.commit_for_range(envelope, &target, change.clone()).await?,
                             None => Outcome::Refused(Refusal::NoSuchBucket),
                         }
@@ -159,6 +181,22 @@ impl MetadataClient {
         self.read_name(bucket.into(), name.to_owned(), |_, _, _| Ok(())).await
     }
 
+    /// Finds the range in which a name is written, and what the write may replace if it has to be forwarded there.
+    async fn locate_target(
+        &self,
+        bucket: BucketSpace,
+        name: &str,
+        races: &mut Races,
+    ) -> Result<Option<Box<InRange<Replaces>>>> {
+        let wanted = name.to_owned();
+        let read = self.read_name(bucket.into(), name.to_owned(), move |view, owner, range| {
+            Replaces::read(view, BucketSpace::new(owner, range.id), &wanted)
+        });
+        let Some(mut target) = read.await? else { return Ok(None) };
+        target.found = races.next_attempt(target.found);
+        Ok(Some(target))
+    }
+
     async fn commit_at_home(&self, home: BucketSpace, mut change: OwnerChange) -> Result<Outcome> {
         change.readdress(home.bucket);
         let outcome = self.commit_at(Envelope::default(), home.owner, change).await?;
@@ -172,7 +210,7 @@ impl MetadataClient {
     async fn commit_for_range(
         &self,
         mut envelope: Envelope<'_>,
-        target: &InRange<()>,
+        target: &InRange<Replaces>,
         mut change: OwnerChange,
     ) -> Result<Outcome> {
         let space = target.space();
@@ -214,7 +252,7 @@ impl MetadataClient {
         if holder == space.owner {
             self.commit_at(envelope, holder, change).await
         } else {
-            self.forward(envelope, holder, space, change).await
+            self.forward(envelope, holder, space, change, target.found).await
         }
     }
 
@@ -231,6 +269,7 @@ impl MetadataClient {
         holder: OwnerKey,
         target: BucketSpace,
         mut change: OwnerChange,
+        replaces: Replaces,
     ) -> Result<Outcome> {
         // A range that has lost its majority would leave the source of a rename locked.
         if !self.inner.proposer.reaches_owner(target.owner) {
@@ -244,20 +283,20 @@ impl MetadataClient {
         }
         self.share_quota(target.owner, &mut change).await;
         let id = self.new_request_id(self.now_ms());
-        let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, &change)));
+        let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, &change, replaces)));
         match self.commit_at(envelope, holder, forward).await? {
             Outcome::Done => {}
             decided => return Ok(decided),
         }
         let fetch = async {
-            self.deliver_messages(holder, target.owner).await?;
+            self.share_delivery(holder, target.owner).await?;
             let answer = self.read(Route::Owner(target.owner), move |view| query::answer(view, target.owner, id));
             answer.await?.ok_or_else(|| Error::new(ErrorKind::Internal, "its answer is missing"))
         };
         let outcome =
             fetch.await.map_err(|error| Error::caused_by(ErrorKind::OutcomeUnknown, "forward a write", error))?;
         if matches!(change, OwnerChange::RenameObject { .. })
-            && let Err(error) = self.deliver_messages(target.owner, holder).await
+            && let Err(error) = self.share_delivery(target.owner, holder).await
         {
             tracing::debug!(%error, "the source of a rename stays locked until its result is delivered");
         }
@@ -322,4 +361,18 @@ fn needs_follow_up(command: &Command, outcome: &Outcome) -> bool {
 fn copied_from(target: BucketSpace, change: &OwnerChange) -> Option<OwnerKey> {
     let OwnerChange::CopyObject { copy, .. } = change else { return None };
     Some(target.sibling(copy.source_bucket).owner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Races, Replaces};
+    use crate::id::VersionId;
+
+    #[test]
+    fn only_writes_of_others_make_a_forward_replace_any_version() {
+        let seen = |clock: u64| Replaces::Seen(Some(VersionId::new(clock, 0)));
+        let mut races = Races::default();
+        let attempts = [1, 1, 1, 2, 2, 3, 3].map(|clock| races.next_attempt(seen(clock)));
+        assert_eq!(attempts, [seen(1), seen(1), seen(1), seen(2), seen(2), Replaces::Any, Replaces::Any]);
+    }
 }

@@ -3,6 +3,7 @@
 
 use tokio::time::Instant;
 
+use crate::client::ranges::shared_runs::SharedRuns;
 use crate::client::ranges::unexpected;
 use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,7 +23,17 @@ pub(crate) enum Interest {
     Abandoned,
 }
 
+/// The requests of a node that wait for a delivery, by the keys of its sender and its receiver.
+pub(crate) type SharedDeliveries = SharedRuns<(OwnerKey, OwnerKey), ()>;
+
 impl MetadataClient {
+    /// Like `deliver_messages`, but in one delivery with the other requests of this node. Each would otherwise write the
+    /// messages of all the others to the receiver's log.
+    pub(super) async fn share_delivery(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
+        let mut turn = self.inner.deliveries.wait_for_turn((from, to)).await;
+        turn.share(Box::pin(self.deliver_messages(from, to))).await
+    }
+
     /// Delivers and acknowledges all messages that were waiting at the call.
     pub async fn deliver_messages(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
         self.deliver_and_acknowledge(from, to, Interest::Awaited).await

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,7 +12,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::client::MetadataClient;
-use crate::error::{Error, Result};
+use crate::client::ranges::shared_runs::SharedRuns;
+use crate::error::Result;
 use crate::id::BucketId;
 use crate::metadata::bucket;
 use crate::metadata::key::BucketSpace;
@@ -27,25 +27,17 @@ const RANGES_MAX: usize = 16 * 1024;
 
 /// The last readings of the divided buckets with a quota that this node has written to.
 #[derive(Default)]
-pub(crate) struct QuotaReadings(Mutex<Readings>);
+pub(crate) struct QuotaReadings {
+    latest: Mutex<Readings>,
+    /// The writes that wait for a reading: by the home, or by the range while its home is unknown.
+    waiting: SharedRuns<BucketSpace, Option<Arc<Usage>>>,
+}
 
 #[derive(Default)]
 struct Readings {
     homes: BTreeMap<BucketSpace, BucketSpace>,
     by_home: BTreeMap<BucketSpace, Reading>,
-    /// By the home, or by the range while its home is unknown.
-    queues: BTreeMap<BucketSpace, Arc<ReadingQueue>>,
 }
-
-/// The writes to one bucket that wait for a reading. One of them reads at a time, for all that have arrived before.
-#[derive(Default)]
-struct ReadingQueue {
-    readings_begun: AtomicU64,
-    /// The number and the result of the last reading. The lock is held during a reading.
-    last: tokio::sync::Mutex<Option<(u64, SharedResult)>>,
-}
-
-type SharedResult = std::result::Result<Option<Arc<Usage>>, Arc<Error>>;
 
 /// What the ranges of a divided bucket with a quota have answered.
 struct Usage {
@@ -82,7 +74,7 @@ impl QuotaReadings {
     }
 
     fn home_of(&self, range: BucketSpace) -> Option<BucketSpace> {
-        self.0.lock().homes.get(&range).copied()
+        self.latest.lock().homes.get(&range).copied()
     }
 
     /// Returns the bytes in the other ranges, from the last reading if that allows the write, and otherwise from a call of
@@ -98,39 +90,24 @@ impl QuotaReadings {
         if let Some(bytes) = from_last_reading() {
             return Ok(Some(bytes));
         }
-        let queue = self.queue_of(range);
-        let begun_before = queue.readings_begun.load(Ordering::SeqCst);
-        let mut last = queue.last.lock().await;
+        let mut turn = self.waiting.wait_for_turn(self.home_of(range).unwrap_or(range)).await;
         if let Some(bytes) = from_last_reading() {
             return Ok(Some(bytes));
         }
-        let result = match &*last {
-            Some((number, result)) if *number > begun_before => result.clone(),
-            _ => {
-                let number = queue.readings_begun.fetch_add(1, Ordering::SeqCst) + 1;
-                let started_at = Instant::now();
-                let result = read().await.map(|usage| usage.map(Arc::new)).map_err(Arc::new);
-                if let Ok(usage) = &result {
-                    self.store(range, started_at, usage.clone());
-                }
-                *last = Some((number, result.clone()));
-                result
-            }
+        let reading = async {
+            let started_at = Instant::now();
+            let usage = read().await?.map(Arc::new);
+            self.store(range, started_at, usage.clone());
+            Ok(usage)
         };
-        let usage = result.map_err(|error| Error::from_source(error.kind(), error))?;
+        let usage = turn.share(reading).await?;
         self.charge(range, added_bytes.unwrap_or(u64::MAX));
         Ok(usage.map(|usage| usage.sum_without(range.bucket)))
     }
 
-    fn queue_of(&self, range: BucketSpace) -> Arc<ReadingQueue> {
-        let Readings { homes, queues, .. } = &mut *self.0.lock();
-        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
-        queues.entry(homes.get(&range).copied().unwrap_or(range)).or_default().clone()
-    }
-
     /// A write may use a reading of any age if it has waited for it, because one of its own would take as long.
     fn take(&self, range: BucketSpace, added_bytes: u64, arrived_at: Instant) -> Option<u64> {
-        let mut readings = self.0.lock();
+        let mut readings = self.latest.lock();
         let reading = readings.reading_mut(range)?;
         if reading.started_at.elapsed() >= AGE_MAX && reading.finished_at <= arrived_at {
             return None;
@@ -140,14 +117,14 @@ impl QuotaReadings {
     }
 
     fn charge(&self, range: BucketSpace, added_bytes: u64) {
-        if let Some(reading) = self.0.lock().reading_mut(range) {
+        if let Some(reading) = self.latest.lock().reading_mut(range) {
             reading.bytes_left = reading.bytes_left.saturating_sub(added_bytes);
         }
     }
 
     /// Makes the next write to the bucket of this range read all ranges again, even if a reading is in progress.
     pub(in crate::client) fn expire(&self, range: BucketSpace) {
-        if let Some(reading) = self.0.lock().reading_mut(range) {
+        if let Some(reading) = self.latest.lock().reading_mut(range) {
             reading.bytes_left = 0;
             reading.expired_at = Some(Instant::now());
         }
@@ -155,7 +132,7 @@ impl QuotaReadings {
 
     /// Replaces the reading of the bucket that `range` belongs to, or removes it.
     fn store(&self, range: BucketSpace, started_at: Instant, usage: Option<Arc<Usage>>) {
-        let Readings { homes, by_home, .. } = &mut *self.0.lock();
+        let Readings { homes, by_home } = &mut *self.latest.lock();
         if homes.len() > RANGES_MAX {
             homes.clear();
             by_home.clear();
@@ -248,12 +225,14 @@ impl MetadataClient {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
     use futures::FutureExt;
     use futures::future::{join, join_all, try_join};
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::error::ErrorKind;
+    use crate::error::{Error, ErrorKind};
     use crate::id::UserId;
 
     const WRITERS: usize = 50;

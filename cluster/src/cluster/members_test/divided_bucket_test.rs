@@ -1,6 +1,7 @@
 //! Tests the metadata client on buckets that are divided into key ranges (docs/internals/key-ranges.md). This file has
 //! the bucket that the tests use. The simulation covers the same code under faults.
 
+mod forwards;
 mod full_disk;
 mod listings;
 mod lost_group;
@@ -49,12 +50,6 @@ async fn three_nodes() -> Nodes {
     let mut nodes = Nodes::bootstrap().await;
     nodes.grow_to_three().await;
     nodes
-}
-
-async fn stop_all(mut nodes: Nodes) {
-    while let Some(node) = nodes.running.keys().next().copied() {
-        nodes.stop(node).await;
-    }
 }
 
 /// Gives the keys from `boundary` on to a new group, and returns that.

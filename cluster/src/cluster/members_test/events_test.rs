@@ -93,7 +93,5 @@ async fn a_node_that_hands_over_the_lead_gives_up_the_page_that_it_is_sending() 
     })
     .await;
     stop.cancel();
-    while let Some(node) = nodes.running.keys().next().copied() {
-        nodes.stop(node).await;
-    }
+    nodes.stop_all().await;
 }

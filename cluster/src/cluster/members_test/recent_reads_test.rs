@@ -32,12 +32,6 @@ async fn start(machines: u64) -> Nodes {
     nodes
 }
 
-async fn stop(mut nodes: Nodes) {
-    while let Some(node) = nodes.running.keys().next().copied() {
-        nodes.stop(node).await;
-    }
-}
-
 async fn follower(nodes: &Nodes) -> NodeId {
     let leader = nodes.wait_for_leader(GroupId::SYSTEM).await;
     nodes.running.keys().copied().rfind(|node| *node != leader).unwrap()
@@ -98,7 +92,7 @@ async fn lookups_in_a_large_cluster_rarely_ask_the_leader_and_miss_nothing() {
     let (first, second) = tokio::join!(has_user(cluster, "ana"), has_user(cluster, "ana"));
     assert!(first.is_err() && second.is_err(), "a machine that is cut off must not trust its copy");
     nodes.network.heal_all();
-    stop(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +113,7 @@ async fn jobs_in_a_large_cluster_read_the_copy_unless_it_is_behind() {
     nodes.network.isolate(node, nodes.running.keys().copied().filter(|other| *other != node));
     assert!(metadata.read_for_job(Some(u64::MAX), has_ana).await.is_err(), "the copy has not applied this index");
     nodes.network.heal_all();
-    stop(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +123,7 @@ async fn every_lookup_in_a_small_cluster_is_linearizable() {
     for _ in 0..20 {
         assert_eq!(has_user(cluster, "ana").await.unwrap().age, None);
     }
-    stop(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,5 +153,5 @@ async fn the_janitor_leaves_a_bucket_to_the_leader_of_its_group() {
         !has_name().await
     })
     .await;
-    stop(nodes).await;
+    nodes.stop_all().await;
 }

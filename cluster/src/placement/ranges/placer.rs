@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::Route;
 use crate::error::Result;
 use crate::id::OwnerKey;
-use crate::metadata::bucket_range::RangeMove;
+use crate::metadata::bucket_range::{RangeChange, RangeMove};
 use crate::metadata::command::Change;
 use crate::metadata::key::{BucketSpace, OwnerSpace};
 use crate::metadata::membership::RangeRecord;
@@ -88,6 +88,8 @@ impl RangePlacer {
         let user_key = home.user().owner_key();
         let read = move |view: &dyn MetadataView| next_boundary(view, keys, user_key, key);
         let Some(boundary) = metadata.read(Route::Owner(key), read).await? else { return Ok(Step::Done) };
+        // A split cannot be undone, and full disks may be unable to open its new group.
+        metadata.commit_range(key, RangeChange::CheckSpace).await?;
         // This is refused during too many other splits, or if the map has just changed. The next step tries again.
         let begin = SystemChange::BeginSplit { parent, boundary, epoch: placement.map.epoch() };
         metadata.commit(Change::System(begin)).await?;

@@ -8,7 +8,7 @@ use super::model::{Case, Run};
 use super::rows::{plain_id, plain_written};
 use crate::bucket;
 use crate::bucket_range::scope::Scope;
-use crate::bucket_range::{Forward, RangeChange, query};
+use crate::bucket_range::{Forward, RangeChange, Replaces, query};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, VersionId};
 use crate::key::BucketSpace;
 use crate::notification::EventRequest;
@@ -190,7 +190,7 @@ impl Run {
             return self.compare(&request, outcome);
         }
         let id = self.divided.new_request_id();
-        let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, &change)));
+        let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, &change, Replaces::Any)));
         match self.commit_request(sender, forward, &request, target) {
             Outcome::Done => {}
             decided => return self.compare_early_answer(&request, decided),

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{FIRST, Nodes, SMALL, TestBucket, assert_written, split_group, stop_all, three_nodes};
+use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, split_group, three_nodes};
+use crate::SpreadBuckets;
 use crate::client::Route;
+use crate::client::bucket_steps::NewBucket;
 use crate::data::testing::test_nodes;
 use crate::error::ErrorKind;
 use crate::id::{GroupId, NodeId, RequestId, UploadId, UserId};
@@ -62,7 +64,7 @@ async fn a_divided_bucket_is_emptied_and_deleted() {
     bucket.until_removed(&ranges).await;
     // The leader's job drives the same merge, and must notice that it is over.
     timeout(PATIENCE, metadata.run_move(bucket.home, &merge)).await.unwrap().unwrap();
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +96,7 @@ async fn a_name_that_has_begun_to_move_is_finished_so_that_it_can_be_deleted() {
     let found = bucket.find("m").await;
     assert_eq!((found.bucket.id, query::partial_names(&found.bucket)), (range_move.target, None));
     assert_eq!(bucket.get("m").await, body);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,7 +113,7 @@ async fn a_rename_between_ranges_leaves_the_space_for_deletes() {
     assert_eq!(bucket.cluster.metadata().commit(rename).await.unwrap_err().kind(), ErrorKind::Full);
     assert_eq!(bucket.get("z").await, SMALL);
     assert_eq!(bucket.find("a").await.found, None);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +144,30 @@ async fn a_rename_is_refused_if_only_its_target_lacks_space() {
         }
     }
     assert_eq!(bucket.get("a").await, SMALL);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_range_gets_its_group_only_when_the_disks_have_space() {
+    let mut nodes = Nodes::bootstrap().await;
+    nodes.stop(FIRST).await;
+    nodes.spread_buckets = SpreadBuckets::Always;
+    nodes.run(FIRST).await;
+    nodes.grow_to_three().await;
+    let bucket = TestBucket::create_with(&nodes, NewBucket::default(), true).await;
+    let groups = || nodes.on(FIRST).placement().map.partitions().len();
+    let groups_before = groups();
+
+    ALL.iter().for_each(|node| report_free_bytes(&nodes, *node, Some(FULL_FOR_OBJECTS)));
+    let metadata = bucket.cluster.metadata();
+    metadata.begin_move(bucket.home, Edge::Upper, Goal::Boundary("m".to_owned())).await.unwrap().unwrap();
+    // The leader's job looks for moves every second.
+    tokio::time::sleep(4 * GLANCE).await;
+    assert_eq!((groups(), nodes.on(FIRST).placement().splits_under_way().count()), (groups_before, 0));
+
+    ALL.iter().for_each(|node| report_free_bytes(&nodes, *node, None));
+    nodes.wait("the range has a group", || groups() > groups_before).await;
+    nodes.stop_all().await;
 }
 
 /// Returns a split that waits for space. Its target has the object `c`, the name `m` is partial, and `p` stays in the
@@ -227,7 +252,7 @@ async fn objects_expire_in_the_target_of_a_split_that_waits_for_space() {
     bucket.cluster.metadata().stop_move(bucket.home, &range_move).await.unwrap();
     timeout(PATIENCE, bucket.cluster.metadata().run_move(bucket.home, &range_move)).await.unwrap().unwrap();
     until("the name that was partial expires", async || has_expired("m").await).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -237,7 +262,7 @@ async fn uploads_expire_behind_one_of_a_partial_name() {
     stalled_split(&nodes, &bucket, Pairs::new()).await;
     set_rule(&bucket, None, Some(1)).await;
     until("the other upload expires", async || names_of_uploads(&bucket, bucket.home).await == ["m"]).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -248,5 +273,5 @@ async fn abandoned_uploads_of_other_regions_are_aborted_behind_one_of_a_partial_
     stalled_split(&nodes, &bucket, UploadRecord::arrival_tags()).await;
     bucket.cluster.metadata().abort_abandoned_replica_uploads(home.owner, home.bucket, Duration::ZERO).await.unwrap();
     assert_eq!(names_of_uploads(&bucket, home).await, ["m"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }

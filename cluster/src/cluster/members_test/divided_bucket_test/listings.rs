@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-use super::{ALL, Nodes, SMALL, TestBucket, assert_written, large, list_range, split_group, stop_all, three_nodes};
+use super::{ALL, Nodes, SMALL, TestBucket, assert_written, large, list_range, split_group, three_nodes};
 use crate::error::ErrorKind;
 use crate::id::OwnerKey;
 use crate::metadata::bucket::BucketRecord;
@@ -68,7 +68,7 @@ async fn a_listing_fails_rather_than_skips_an_unavailable_range() {
     })
     .await;
     assert_eq!(bucket.list("a").await.unwrap(), ["a"], "this page does not need the upper range");
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,7 +86,7 @@ async fn a_page_has_one_name_of_an_object_that_is_renamed_between_its_ranges() {
     assert_eq!(upwards.await.keys, ["b", "n", "z"]);
     let downwards = bucket.list_around(async |bucket: &TestBucket| assert_written(&bucket.rename("z", "a").await));
     assert_eq!(downwards.await.keys, ["a", "b", "n"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +101,7 @@ async fn a_page_has_one_name_of_an_object_that_is_renamed_into_a_range_which_the
         bucket.move_names(middle, Edge::Upper, Goal::All).await;
     });
     assert_eq!(listing.await.keys, ["h"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ async fn a_page_has_one_name_of_an_object_that_is_split_off_and_then_renamed() {
         assert_written(&bucket.rename("k", "z").await);
     });
     assert_eq!(listing.await.keys, ["z"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +134,7 @@ async fn copies_and_returned_loans_between_its_ranges_do_not_repeat_a_page() {
     let listing = listing.await;
     assert_eq!(listing.keys, ["a", "b", "n", "z"]);
     assert_eq!(listing.reads_of_home, 1);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,5 +158,5 @@ async fn renames_between_ranges_do_not_hold_up_a_listing_of_uploads() {
     let page = bucket.cluster.metadata().list_ranges(bucket.by_name(), list, query).await;
     assert_eq!(page.unwrap(), Some(UploadPage::default()));
     assert_eq!(bucket.list("").await.unwrap(), ["a"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }

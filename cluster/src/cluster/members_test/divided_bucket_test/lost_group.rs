@@ -1,6 +1,6 @@
 //! A group whose disks are all lost and drained holds up neither a reconciliation nor the list of buckets.
 
-use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, stop_all, three_nodes};
+use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, three_nodes};
 use crate::client::bucket_steps::NewBucket;
 use crate::client::user_keys::ListBuckets;
 use crate::id::{GroupId, NodeId, TokenId, UserId};
@@ -123,7 +123,7 @@ async fn a_round_ends_without_a_group_that_is_given_up_and_keeps_borrowed_blobs(
         assert_eq!(bucket.get(key).await, large(), "{key}");
     }
     drop((bucket, other, metadata));
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -144,5 +144,5 @@ async fn buckets_are_listed_without_a_group_that_holds_only_a_range() {
     let names: Vec<String> = buckets.into_iter().map(|(record, ())| record.name).collect();
     assert_eq!(names, [NAME, "later"]);
     drop((bucket, metadata));
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }

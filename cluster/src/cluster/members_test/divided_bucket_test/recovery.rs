@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use onggi_types::format::{Level, Record};
 
-use super::{FIRST, Nodes, SMALL, TestBucket, large, stop_all};
+use super::{FIRST, Nodes, SMALL, TestBucket, large};
 use crate::client::Route;
 use crate::id::{BucketId, GroupId, UserId};
 use crate::metadata::bucket_range::message::{Message, MessageRecord};
@@ -87,7 +87,7 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let blob = bucket.blob_of("x").await;
     bucket.delete("x").await;
     until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 /// The marks survive in the home, whichever range has lost versions.
@@ -128,7 +128,7 @@ async fn other_regions_see_a_rollback_of_a_divided_bucket_after_a_recovery() {
     assert!(marks.sent_to(&other).lost_since.is_some_and(|clock| clock > 0), "{marks:?}");
     assert_eq!(metadata.recovery_state(group).await.unwrap().lost_since, None, "the next round would repeat it");
     drop(metadata);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn a_cluster_below_level_4_records_no_loss() {
 
     recover(&mut nodes, group).await;
     assert_eq!(nodes.on(FIRST).metadata().recovery_state(group).await.unwrap(), RecoveryState::default());
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -171,5 +171,5 @@ async fn a_sender_that_has_lost_messages_continues_after_the_numbers_that_were_r
     })
     .await;
     drop((bucket, metadata));
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }

@@ -1,6 +1,6 @@
 //! A divided bucket is deleted or dropped as a whole, or not at all, and its name can then be used again.
 
-use super::{FIRST, NAME, Nodes, SMALL, TestBucket, large, stop_all};
+use super::{FIRST, NAME, Nodes, SMALL, TestBucket, large};
 use crate::client::Route;
 use crate::client::bucket_steps::NewBucket;
 use crate::client::user_removal::UserRemovalOutcome;
@@ -87,7 +87,7 @@ async fn a_divided_bucket_is_deleted_only_if_all_its_ranges_are_empty() {
         assert_eq!(bucket.delete_bucket().await, Outcome::Done);
         bucket.until_removed(&ranges).await;
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +104,7 @@ async fn an_empty_bucket_with_many_ranges_on_both_sides_of_its_home_is_deleted()
     }
     assert_eq!(bucket.delete_bucket().await, Outcome::Done);
     bucket.until_removed(&ranges).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +128,7 @@ async fn a_dropped_bucket_frees_the_own_and_the_borrowed_chunks_of_its_ranges() 
             until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
         }
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +142,7 @@ async fn a_locked_version_in_any_range_keeps_the_bucket() {
     bucket.set_legal_hold("z", false).await;
     assert_eq!(bucket.drop_bucket().await, Outcome::Done);
     bucket.until_removed(&[upper]).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,7 +156,7 @@ async fn the_job_drops_a_bucket_that_was_closed_before_a_crash() {
     let bucket = bucket.close_and_crash(&mut nodes).await;
     bucket.until_removed(&[upper]).await;
     until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 /// The version stands for one that was locked between the first check and the closing.
@@ -175,7 +175,7 @@ async fn the_job_opens_a_closed_bucket_again_if_it_has_a_locked_version() {
     }
     bucket.put("n", &SMALL).await;
     assert_eq!(bucket.list("").await.unwrap(), ["a", "n", "z"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 /// A bucket that is not spread has the same key as the old one, so the node looks it up with the old bucket's map.
@@ -207,7 +207,7 @@ async fn a_new_bucket_of_the_same_name_has_nothing_of_the_old_one() {
         assert_eq!(new.list("").await.unwrap(), ["y"]);
         assert_eq!(new.drop_bucket().await, Outcome::Done);
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,5 +244,5 @@ async fn the_links_of_a_removed_user_are_deleted_in_the_second_pass() {
     assert!(has_rows(of_root.home).await);
     assert_eq!(metadata.read(Route::System, query::ranged_users).await.unwrap(), [UserId::ROOT]);
     assert_eq!(metadata.keys_of(anna).await.unwrap().last, anna.owner_key());
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }

@@ -6,10 +6,12 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-use super::{ALL, Nodes, SMALL, TestBucket, assert_written, delete_of, large, split_group, stop_all, three_nodes};
+use super::{ALL, Nodes, SMALL, TestBucket, assert_written, delete_of, large, split_group, three_nodes};
+use crate::error::ErrorKind;
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::bucket::{BucketRecord, BucketSetting, Versioning};
 use crate::metadata::bucket_range::{Edge, Goal};
+use crate::metadata::command::Change;
 use crate::metadata::object::command::{DeleteObject, WriteCondition};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
@@ -43,7 +45,7 @@ async fn a_node_with_an_outdated_map_finds_every_name() {
     assert_written(&reader.commit_put(bucket.home, "c", content).await);
     assert_eq!(lister.find("c").await.space(), newest);
     assert_eq!(lister.get("c").await, large());
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,7 +68,7 @@ async fn a_node_with_an_outdated_map_follows_the_ranges_without_the_system_group
     for (name, range) in [("z", grandchild), ("m", child), ("g", upper), ("a", first), ("c", bucket.home)] {
         assert_eq!(with_old_map.find(name).await.space(), range, "{name}");
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,7 +98,7 @@ async fn the_names_of_other_ranges_are_served_while_the_home_is_unavailable() {
     };
     tokio::join!(serve(&bucket, "w"), serve(&with_old_map, "x"), serve(&without_map, "y"));
     assert_eq!(without_map.list("n").await.unwrap(), ["n"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +121,33 @@ async fn deletes_in_several_ranges_are_answered_in_the_order_of_the_request() {
         );
         assert_eq!(bucket.list("").await.unwrap(), ["b", "u"]);
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletes_reach_the_other_ranges_while_one_is_unavailable() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    for key in ["a", "g", "n", "z"] {
+        bucket.put(key, &SMALL).await;
+    }
+    bucket.split("t").await;
+    bucket.split("f").await;
+    let unavailable = split_group(&nodes, bucket.split("m").await.owner).await;
+    for node in ALL {
+        nodes.on(node).groups().find(unavailable).unwrap().stop().await;
+    }
+    // The last leader may answer for as long as its lease lasts.
+    until("the range is unavailable", async || bucket.list("n").await.is_err()).await;
+
+    let deletes = ["n", "z", "g", "a"].map(delete_of).to_vec();
+    let change = OwnerChange::DeleteObjects { bucket: bucket.home.bucket, deletes, bypass_governance: false };
+    let deleted = nodes.on(NodeId(2)).metadata().commit(Change::Owner { owner: bucket.home.owner, change }).await;
+    assert_eq!(deleted.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
+    for key in ["a", "g", "z"] {
+        assert_eq!(bucket.find(key).await.found, None, "{key}");
+    }
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,7 +165,7 @@ async fn deletes_in_more_ranges_than_are_asked_at_once_keep_the_order_of_each_ke
     let expected = [vec![None; keys.len()], vec![Some(Refusal::NoSuchKey); keys.len()]].concat();
     assert_eq!(bucket.delete_objects(addressee, deletes).await, expected);
     assert!(bucket.list("").await.unwrap().is_empty());
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,7 +190,7 @@ async fn a_split_during_a_read_of_all_ranges_repeats_only_the_reads_of_its_range
     assert_eq!(starts, ["", "d", "m", "t"]);
     let read_before_home = all.ranges.iter().filter(|range| range.found < all.ranges[0].found);
     assert_eq!(read_before_home.map(|range| range.space()).collect::<Vec<_>>(), others);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,7 +214,7 @@ async fn a_read_of_all_ranges_keeps_no_answer_with_older_settings_than_the_home_
     };
     let all = bucket.cluster.metadata().read_ranges(bucket.home, query).await.unwrap().unwrap();
     assert_eq!(all.ranges.iter().map(|range| range.found).collect::<Vec<_>>(), [Versioning::Enabled; 4]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,7 +228,7 @@ async fn a_copy_or_a_rename_is_charged_the_size_of_its_source() {
     assert_eq!(added_bytes(bucket.copy_change("a", "z").await).await, Some(SMALL.len() as u64));
     assert_eq!(added_bytes(bucket.rename_change("a", "z")).await, Some(SMALL.len() as u64));
     assert_eq!(added_bytes(bucket.rename_change("missing", "z")).await, None);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,7 +244,7 @@ async fn versioning_holds_in_present_and_later_ranges_once_it_is_acknowledged() 
     assert!(is_versioned(bucket.try_put("a", &SMALL).await));
     bucket.split("t").await;
     assert!(is_versioned(bucket.try_put("z", &SMALL).await));
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -243,7 +271,7 @@ async fn the_quota_of_a_bucket_counts_all_its_ranges() {
     bucket.set(BucketSetting::Quota(None)).await;
     bucket.put("z", &body(500)).await;
     assert_eq!(bucket.list("").await.unwrap(), ["b", "n", "z"]);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -259,5 +287,5 @@ async fn an_object_that_has_just_changed_its_range_counts_once_for_the_quota() {
     bucket.put("b", &SMALL).await;
     assert_written(&renamer.rename("a", "n").await);
     assert_written(&bucket.commit_put(bucket.home, "z", content).await);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }

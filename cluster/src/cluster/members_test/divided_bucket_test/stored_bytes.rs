@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use md5::{Digest, Md5};
 
-use super::{Nodes, SMALL, TestBucket, assert_written, large, stop_all};
+use super::{Nodes, SMALL, TestBucket, assert_written, large};
 use crate::client::Route;
 use crate::data::testing::test_nodes;
 use crate::id::{UploadId, VersionId};
@@ -38,7 +38,7 @@ async fn a_body_whose_name_moves_before_its_commit_follows_the_name() {
             assert_eq!(bucket.get(key).await, body, "{key}");
         }
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +64,7 @@ async fn a_small_body_follows_its_name_without_a_message_and_keeps_its_key() {
     assert_eq!(messages_sent().await, before);
     bucket.merge(upper).await;
     assert_eq!(bucket.get("z").await, SMALL);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ async fn a_multipart_upload_continues_in_whichever_range_has_its_name() {
     assert_written(&bucket.commit(home, OwnerChange::CompleteUpload(complete)).await);
     bucket.split("x").await;
     assert_eq!(bucket.get("z").await, large());
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,7 +135,7 @@ async fn an_encrypted_inline_object_keeps_its_key_through_two_moves_and_a_rename
     }
     assert_written(&bucket.rename("z", "a").await);
     assert_eq!(bucket.get("a").await, SMALL);
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,7 +173,7 @@ async fn chunks_are_freed_when_the_last_loan_is_returned() {
     for range in [home, middle, last] {
         assert_eq!(bucket.reference(range, blob).await, None, "{range:?}");
     }
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
 
 /// Asserts that `range` holds the name `m` with these inline versions, of which the last is the latest.
@@ -215,5 +215,5 @@ async fn a_name_that_exceeds_the_largest_parcel_keeps_all_its_versions() {
     assert_versions(&bucket, upper, &versions).await;
     bucket.merge(upper).await;
     assert_versions(&bucket, bucket.home, &versions).await;
-    stop_all(nodes).await;
+    nodes.stop_all().await;
 }
