@@ -60,7 +60,7 @@ pub enum Replaces {
 }
 
 impl Replaces {
-    /// Returns what a write replaces that arrives now.
+    /// Reads the latest version of the name, and returns it as `Seen`.
     pub fn read(view: &dyn MetadataView, range: BucketSpace, name: &str) -> crate::error::Result<Self> {
         let latest = object::query::version(view, range.owner, range.bucket, name, VersionSelector::Latest)?;
         Ok(Self::Seen(latest.map(|(record, _)| record.version)))

@@ -211,7 +211,7 @@ pub(super) fn has_open_items(outcome: &Outcome) -> bool {
     homes_of_open(outcome).any(|home| home.is_some())
 }
 
-/// Returns for each result of a command with items the home of its bucket if another range has to decide it.
+/// Returns one value for each item: the home of the bucket if the item is still open, and otherwise `None`.
 fn homes_of_open(outcome: &Outcome) -> impl Iterator<Item = Option<BucketId>> {
     let (deleted, imported): (&[_], &[_]) = match outcome {
         Outcome::ObjectsDeleted(results) => (results, &[]),

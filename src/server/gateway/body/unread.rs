@@ -4,7 +4,7 @@
 //! A small body that is on its way is read and discarded, and the connection is reused. Otherwise the response
 //! announces that the connection closes. This module also limits how long, and how much, is read and discarded before
 //! the close, or before the reset of an HTTP/2 stream. hyper sends the interim `100 Continue` when the body is first
-//! read. It sends none for an empty body, so that response also closes the connection if the client has waited for one.
+//! read. It sends none for an empty body. If the client has asked for one, the response then closes the connection.
 //!
 //! Invariant: a connection is never reused if it is unknown whether a body follows. hyper would try one more read for a
 //! small body, could mistake the start of the client's next request for it, and closes silently if it finds only a
