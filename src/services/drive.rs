@@ -63,7 +63,7 @@ use crate::accounts::teams::TeamService;
 use crate::drive::actor::{Member, TreeScope};
 use crate::drive::content_hash::LateHashes;
 use crate::drive::feed::ChangeNotifier;
-use crate::objects::found::ContentReader;
+use crate::objects::content_reader::ContentReader;
 
 /// The service for a user's files and folders. It is cheap to clone.
 #[derive(Clone)]

@@ -38,7 +38,8 @@ pub use error::{BoxError, Error, ErrorKind, Result};
 pub use fresh::KeyPair;
 pub use name::{BucketName, ObjectKey, ObjectTarget};
 pub use objects::body::{Body, BodyClaims, BodyPiece, ChecksumClaim};
-pub use objects::found::{FoundObject, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
+pub use objects::content_reader::ObjectBytes;
+pub use objects::found::{FoundObject, RESOLVE_ATTEMPTS_MAX};
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

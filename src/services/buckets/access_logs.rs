@@ -25,7 +25,7 @@ use crate::accounts::identity::IdentityService;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fresh;
 use crate::name::{BucketName, ObjectKey, ObjectTarget};
-use crate::objects::found::ObjectBytes;
+use crate::objects::content_reader::ObjectBytes;
 use crate::objects::{ObjectService, PutOptions};
 
 /// A batch of records that reaches this size is delivered early.

@@ -25,7 +25,7 @@ use crate::drive::session::{NewSession, Piece, Pieces, Session};
 use crate::drive::session_details::SessionDetails;
 use crate::error::{BoxError, Error, Result};
 use crate::objects::body::RunningHash;
-use crate::objects::found::StoredContent;
+use crate::objects::content_reader::StoredContent;
 use crate::request_scope::in_request_scope;
 
 /// How long the uploads are kept afterwards, because the response may be lost and the client may ask again. Until they

@@ -17,7 +17,7 @@ use crate::drive::actor::{Actor, TreeScope};
 use crate::drive::entries::Entry;
 use crate::drive::name::{self, REVISION_LABEL};
 use crate::error::{Error, Result};
-use crate::objects::found::{ObjectBytes, StoredContent};
+use crate::objects::content_reader::{ObjectBytes, StoredContent};
 
 /// The number of recent trash items that are searched for a path.
 const TRASH_ITEMS: usize = 1000;

@@ -13,7 +13,7 @@ use onggi_cluster::{ContentStream, ErrorKind as ClusterErrorKind};
 use onggi_minio_data::{self as minio, Decoder, Unsealed};
 
 use crate::error::{Error, Result};
-use crate::objects::found::{ContentReader, ObjectBytes, StoredContent};
+use crate::objects::content_reader::{ContentReader, ObjectBytes, StoredContent};
 
 /// A part of which some bytes are wanted.
 struct WantedPart {
