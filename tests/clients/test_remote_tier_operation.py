@@ -206,6 +206,22 @@ def test_a_damaged_restored_copy_does_not_cost_the_tier_its_blob(new_tier, endin
     forgive_errors(server)
 
 
+@pytest.mark.parametrize("new_class", ["STANDARD", COLD])
+def test_a_copy_onto_itself_does_not_lose_an_object_whose_restored_copy_is_damaged(new_tier, new_class):  # noqa: F811
+    tier = new_tier("minio")
+    server, here, body = tier.server, Place.create(tier.server.endpoint), payload(MIB)
+    here.put("k", body, StorageClass=COLD)
+    tier.wait_for_blobs(1)
+    restore_for_days(here, "k")
+    damage_local_copy(server, body)
+    here.s3.copy_object(**here.name("k"), CopySource=here.name("k"), StorageClass=new_class, MetadataDirective="REPLACE")
+    wait_until("the damage is found", lambda: "fetched from its tier again" in server.log.read_text())
+    wait_until("the version has moved", lambda: tier.status()["objects"] == int(new_class == COLD))
+    tier.wait_for_blobs(int(new_class == COLD))
+    assert here.get("k") == body
+    forgive_errors(server)
+
+
 def test_the_bytes_of_a_class_lie_on_its_kind_of_disks(stack, tmp_path):
     folder = tmp_path / "server"
     more = [folder / "hdd2", folder / "hdd3", *(folder / "ssd" / str(number) for number in range(3))]

@@ -9,7 +9,7 @@ pub(crate) mod queue;
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, VersionId};
 use crate::object::command::NewContent;
-use crate::object::{Content, VersionRecord};
+use crate::object::{Content, VersionKind, VersionRecord};
 use crate::storage_class::StorageClass;
 use crate::tier::TierId;
 
@@ -20,7 +20,8 @@ pub struct Tiering {
     /// which were based on an earlier state are refused.
     pub ticket: Option<u64>,
     pub goal: TieringGoal,
-    /// The content that a restored version had in its class. It has a reference of its own, but is not read.
+    /// The content that a restored version had in its class. It has a reference of its own. A copy of that version has
+    /// it too, until it leaves the queue.
     pub archived: Option<Content>,
     /// The tier in which the last move has left the bytes or the archived content. It is only counted.
     pub tier: Option<TierId>,
@@ -72,6 +73,12 @@ impl VersionRecord {
         self.tiering.as_ref()?.archived.as_ref()
     }
 
+    /// Returns the archived content if it differs from the content, so that it can stand in for a damaged copy.
+    pub fn fallback(&self) -> Option<&Content> {
+        let VersionKind::Object(object) = &self.kind else { return None };
+        self.archived().filter(|archived| **archived != object.content)
+    }
+
     pub fn tier(&self) -> Option<TierId> {
         self.tiering.as_ref()?.tier
     }
@@ -106,6 +113,21 @@ impl VersionRecord {
     /// Returns whether some of the bytes may lie in another class than `STANDARD`.
     pub fn may_be_tiered(&self) -> bool {
         self.options.storage_class != StorageClass::Standard || self.is_queued()
+    }
+}
+
+/// What a new version takes over from the version whose bytes it shares, as a copy or the target of a rename does.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SharedTiering {
+    /// See `VersionRecord::may_be_tiered`.
+    pub(crate) may_be_tiered: bool,
+    /// Nobody reads the shared bytes, so they may be damaged. The new version keeps this content until the job has read them.
+    pub(crate) archived: Option<Content>,
+}
+
+impl From<&VersionRecord> for SharedTiering {
+    fn from(source: &VersionRecord) -> Self {
+        Self { may_be_tiered: source.may_be_tiered(), archived: source.fallback().cloned() }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
 use crate::notification::EventRequest;
 use crate::outcome::Refusal;
+use crate::transition::SharedTiering;
 use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 
 /// Once a command has changed this many rows, it begins no further item of a list. One item adds at most the rows of
@@ -54,8 +55,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) freed_elsewhere_bytes: u64,
     /// Whether the command was forwarded, so that its new content is stored and referenced already.
     pub(crate) is_content_stored: bool,
-    /// Whether the command shares bytes that may lie in another storage class than `STANDARD`.
-    pub(crate) is_content_tiered: bool,
+    /// What the version that the command writes takes over from the version whose bytes it shares.
+    pub(crate) shared_tiering: SharedTiering,
     /// The loans that the command has returned, each with its lender. They become messages at its end.
     pub(crate) returned_loans: Vec<(OwnerKey, ReturnedLoan)>,
     /// The sources of moves that the command has opened. The rows that it writes there are indexed at its end.
@@ -91,7 +92,7 @@ impl<'a> Draft<'a> {
             other_ranges_bytes: command.other_ranges_bytes,
             freed_elsewhere_bytes: 0,
             is_content_stored: false,
-            is_content_tiered: false,
+            shared_tiering: SharedTiering::default(),
             returned_loans: Vec::new(),
             indexed_ranges: Vec::new(),
         }
@@ -108,6 +109,7 @@ impl<'a> Draft<'a> {
             payloads: Vec::new(),
             event_request: self.event_request.clone(),
             scope,
+            shared_tiering: SharedTiering::default(),
             returned_loans: Vec::new(),
             indexed_ranges: Vec::new(),
             ..*self

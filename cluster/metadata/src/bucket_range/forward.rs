@@ -22,6 +22,7 @@ use crate::object::rename::{self, Rename};
 use crate::object::{self, Content, ObjectRecord, VersionKind, VersionOptions, VersionRecord, external, references};
 use crate::outcome::{ObjectWritten, Outcome, Refusal};
 use crate::owner_change::OwnerChange;
+use crate::transition::SharedTiering;
 use crate::view::{KeyRange, MetadataView};
 
 /// How long a forwarded write may take to arrive. A later one could replace what its client has written since.
@@ -74,13 +75,15 @@ pub struct ForwardedWrite {
     bucket: BucketId,
     /// An encoded `OwnerChange`, whose new content is replaced by that of the cargo.
     change: Bytes,
-    pub(super) cargo: Cargo,
+    cargo: Cargo,
     /// The plain size of the cargo.
     bytes: u64,
     /// Whether the bytes were uploaded for this write.
     is_new: bool,
     /// See `VersionRecord::may_be_tiered`.
     is_tiered: bool,
+    /// See `SharedTiering::archived`.
+    archived: Option<Cargo>,
     event_request: Option<EventRequest>,
     other_ranges_bytes: Option<u64>,
     /// The bytes that the source of a rename frees afterwards.
@@ -93,6 +96,10 @@ pub struct ForwardedWrite {
 impl ForwardedWrite {
     pub(super) fn is_rename(&self) -> bool {
         self.renamed.is_some()
+    }
+
+    pub(super) fn contents_mut(&mut self) -> Vec<(&mut Content, u64)> {
+        [&mut self.cargo].into_iter().chain(&mut self.archived).flat_map(Cargo::contents_mut).collect()
     }
 }
 
@@ -136,6 +143,7 @@ pub(super) fn send(draft: &mut Draft<'_>, owner: OwnerKey, forward: &Forward) ->
         bytes: 0,
         is_new: false,
         is_tiered: false,
+        archived: None,
         event_request: draft.event_request.clone(),
         other_ranges_bytes: draft.other_ranges_bytes,
         freed_bytes: 0,
@@ -184,10 +192,15 @@ fn load_version(
 ) -> Decision<ObjectRecord> {
     let VersionKind::Object(object) = &source.kind else { return Err(Refusal::CopySourceGone.into()) };
     external::apply::check_shareable(draft, space, key, source.version, &object.content)?;
-    references::add_reference(draft, space.owner, &object.content)?;
-    write.cargo = cargo::load(draft, space.owner, &object.content, object.bytes)?;
+    let mut lend = |content| {
+        references::add_reference(draft, space.owner, content)?;
+        cargo::load(draft, space.owner, content, object.bytes)
+    };
+    let tiering = SharedTiering::from(source);
+    write.cargo = lend(&object.content)?;
+    write.archived = tiering.archived.as_ref().map(lend).transpose()?;
     write.bytes = object.bytes;
-    write.is_tiered = source.may_be_tiered();
+    write.is_tiered = tiering.may_be_tiered;
     Ok(object.clone())
 }
 
@@ -292,6 +305,7 @@ pub(super) fn receive(
     let may_be_overtaken = is_abandoned && !write.is_rename();
     let range = BucketSpace::new(owner, write.bucket);
     let content = cargo::unload(draft, range, write.cargo)?;
+    let archived = write.archived.map(|cargo| cargo::unload(draft, range, cargo)).transpose()?;
     let mut change = decode(&write.change)?;
     if let Some(new) = change.new_content_mut() {
         *new = NewContent { bytes, content: content.clone(), ..NewContent::empty() };
@@ -310,11 +324,14 @@ pub(super) fn receive(
             draft.other_ranges_bytes = write.other_ranges_bytes;
             draft.freed_elsewhere_bytes = write.freed_bytes;
             draft.is_content_stored = true;
-            draft.is_content_tiered = write.is_tiered;
+            draft.shared_tiering = SharedTiering { may_be_tiered: write.is_tiered, archived: archived.clone() };
             apply::decide_owner_change(draft, owner, &change)
         })?
     };
-    // The new version has a reference of its own.
+    // The new version has references of its own.
+    if let Some(archived) = &archived {
+        references::release(draft, owner, archived, bytes)?;
+    }
     if matches!(content, Content::Blob { .. }) {
         references::release_blob(draft, owner, &content, bytes, write.is_new)?;
     } else {

@@ -85,7 +85,7 @@ impl MessageRecord {
             Message::Settings { .. } | Message::Renamed(_) | Message::Nameless { .. } => Vec::new(),
             Message::Parcel(parcel) => parcel.rows.iter_mut().flat_map(MovedRow::contents_mut).collect(),
             Message::Loans(loans) => loans.iter_mut().map(|loan| (&mut loan.content, loan.bytes)).collect(),
-            Message::Write(write) => write.cargo.contents_mut(),
+            Message::Write(write) => write.contents_mut(),
         };
         contents.retain(|(content, _)| matches!(content, Content::Blob { .. }));
         contents

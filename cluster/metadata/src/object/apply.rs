@@ -12,6 +12,7 @@ use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelecto
 use crate::object::versions::NewVersionAttributes;
 use crate::object::{ETag, ObjectRecord, Pairs, VersionKind, VersionOptions, external, query, references};
 use crate::outcome::{ObjectDeleted, Outcome, Refusal};
+use crate::transition::SharedTiering;
 
 pub(crate) fn put_object(
     draft: &mut Draft<'_>,
@@ -48,8 +49,9 @@ pub(crate) fn copy_object(
 ) -> Decision<Outcome> {
     let selector = VersionSelector::Id(copy.source_version);
     let source = query::version(draft.view(), owner, copy.source_bucket, &copy.source_key, selector)?;
-    draft.is_content_tiered = source.as_ref().is_some_and(|(source, _)| source.may_be_tiered());
-    let Some(VersionKind::Object(source)) = source.map(|(source, _)| source.kind) else {
+    let (source, _) = source.ok_or(Refusal::CopySourceGone)?;
+    draft.shared_tiering = SharedTiering::from(&source);
+    let VersionKind::Object(source) = source.kind else {
         return Err(Refusal::CopySourceGone.into());
     };
     let mut bucket = BucketDraft::open_objects(draft, owner, copy.bucket)?;

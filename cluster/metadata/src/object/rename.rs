@@ -19,6 +19,7 @@ use crate::object::lock::ObjectLock;
 use crate::object::versions::{NewVersionAttributes, written};
 use crate::object::{RenameRecord, VersionKind, VersionOptions, apply, external, references};
 use crate::outcome::{ObjectWritten, Outcome, Refusal};
+use crate::transition::SharedTiering;
 use crate::view::{KeyRange, first_keys};
 
 /// How long a repeated rename is answered. SDKs give up within minutes.
@@ -53,7 +54,7 @@ pub(crate) fn rename_object(
         let versioned = bucket.record.versioning != Versioning::Never;
         return Ok(Outcome::ObjectWritten(written(&source, versioned)?));
     }
-    bucket.draft.is_content_tiered = source.may_be_tiered();
+    bucket.draft.shared_tiering = SharedTiering::from(&source);
     let VersionKind::Object(object) = source.kind else {
         return Err(Refusal::NoSuchKey.into());
     };

@@ -56,6 +56,7 @@ impl BucketDraft<'_, '_> {
             return Ok(written(&record, is_versioned)?);
         }
         let is_null = self.record.versioning != Versioning::Enabled || self.record.excludes(key);
+        let tiering = self.new_tiering()?;
         self.demote_latest(key, is_null)?;
         let mut record = VersionRecord {
             version: self.draft.next_version(random),
@@ -65,7 +66,7 @@ impl BucketDraft<'_, '_> {
             replication: Replication::default(),
             lock: attributes.lock,
             options: attributes.options,
-            tiering: None,
+            tiering,
         };
         self.enqueue_new_version(key, &mut record)?;
         self.queue_if_tiered(key, &mut record);

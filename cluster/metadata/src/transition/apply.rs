@@ -44,8 +44,11 @@ pub(crate) fn restore_object(draft: &mut Draft<'_>, owner: OwnerKey, restore: &R
             bucket.update_tiering(key, &mut record, |tiering| tiering.goal = goal);
         }
         (_, Some(days)) => {
-            let archived = share(&mut bucket, key, *version, &object.content)?;
-            bucket.update_tiering(key, &mut record, |tiering| tiering.archived = archived);
+            // A new copy of a restored version still has the archived content of its source.
+            if record.archived().is_none() {
+                let archived = share(&mut bucket, key, *version, &object.content)?;
+                bucket.update_tiering(key, &mut record, |tiering| tiering.archived = archived);
+            }
             bucket.queue_move(key, &mut record, TieringGoal::Restoring { days, day_ms });
         }
         (_, None) => bucket.queue_move(key, &mut record, TieringGoal::RestoringForGood),

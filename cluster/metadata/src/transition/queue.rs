@@ -61,10 +61,18 @@ impl BucketDraft<'_, '_> {
         });
     }
 
+    /// Returns the tiering of the version that the command writes, and references its archived content. Call it before
+    /// the name's old version is released, which may be the source.
+    pub(crate) fn new_tiering(&mut self) -> Result<Option<Box<Tiering>>> {
+        let Some(archived) = self.draft.shared_tiering.archived.take() else { return Ok(None) };
+        references::add_reference(self.draft, self.space.owner, &archived)?;
+        Ok(Some(Box::new(Tiering { archived: Some(archived), ..Tiering::default() })))
+    }
+
     /// Queues a version if its bytes may not lie where they belong, because it is new in this key range, has got other
     /// bytes, or the tiers have changed. Returns whether it did. The caller stores the record.
     pub(crate) fn queue_if_tiered(&mut self, key: &str, record: &mut VersionRecord) -> bool {
-        let is_tiered = record.may_be_tiered() || self.draft.is_content_tiered;
+        let is_tiered = record.may_be_tiered() || self.draft.shared_tiering.may_be_tiered;
         let is_needed = (is_tiered && has_blobs(record)) || due(record).is_some();
         if !is_needed || self.draft.level < Level(4) {
             return false;

@@ -148,6 +148,18 @@ impl Store {
         self.commit(OwnerChange::CopyObject { options: options(class), copy });
     }
 
+    fn rename(&mut self, source: &str, target: &str) {
+        self.commit(OwnerChange::RenameObject {
+            token: None,
+            bucket: BUCKET,
+            source: source.to_owned(),
+            target: target.to_owned(),
+            source_condition: WriteCondition::None,
+            target_condition: WriteCondition::None,
+            random: 1,
+        });
+    }
+
     fn delete(&mut self, key: &str, version: VersionSelector) {
         let deletes = vec![DeleteObject { key: key.to_owned(), version, condition: WriteCondition::None, random: 1 }];
         self.commit(OwnerChange::DeleteObjects { bucket: BUCKET, deletes, bypass_governance: false });
@@ -424,6 +436,44 @@ fn a_damaged_restored_copy_is_made_again_from_the_archived_one() {
 }
 
 #[test]
+fn a_copy_of_a_restored_version_keeps_the_archived_content_until_it_leaves_the_queue() {
+    let replacements: [fn(&mut Store) -> &'static str; 3] = [
+        |store| {
+            store.rename("k", "renamed");
+            "renamed"
+        },
+        |store| {
+            store.copy("k", "k", STANDARD);
+            "k"
+        },
+        |store| {
+            store.copy("k", "copy", WARM);
+            store.delete("k", VersionSelector::Latest);
+            store.restore("copy", Some(1));
+            "copy"
+        },
+    ];
+    for replace in replacements {
+        for is_damaged in [false, true] {
+            let mut store = Store::new(Versioning::Never);
+            store.upload("k", COLD, 2);
+            store.settle();
+            let archived = store.pieces("k");
+            store.restore("k", Some(1));
+            store.settle();
+            let key = replace(&mut store);
+            assert_eq!(store.read(key, store.latest(key).version).archived, archived);
+            if is_damaged {
+                assert_eq!(store.step(MoveStep::RevertToArchived { queued: store.queued(key) }), Outcome::Done);
+                assert_eq!(store.pieces(key), archived);
+            }
+            store.settle();
+            assert_eq!(store.latest(key).archived(), None);
+        }
+    }
+}
+
+#[test]
 fn a_restored_copy_stays_if_the_archived_one_was_not_verified() {
     let mut store = Store::new(Versioning::Never);
     store.put("k", COLD, BYTES);
@@ -472,7 +522,7 @@ proptest! {
     #[test]
     fn every_version_ends_where_it_belongs_and_every_blob_is_freed(
         is_versioned: bool,
-        steps in prop::collection::vec((0..9_u8, 0..3_usize, 0..3_usize), 0..40),
+        steps in prop::collection::vec((0..10_u8, 0..3_usize, 0..3_usize), 0..40),
     ) {
         let mut store = Store::new(if is_versioned { Versioning::Enabled } else { Versioning::Never });
         let keys = ["a", "b", "c"];
@@ -493,12 +543,17 @@ proptest! {
                 }
                 (6, _) => store.group.time_ms += DAY_MS,
                 (7, _) => store.settle(),
+                (8, Some(_)) => store.rename(key, keys[second]),
                 _ => {}
             }
         }
         store.settle();
         let all = ListVersions { limit: usize::MAX, ..ListVersions::default() };
         for listed in object::query::list_versions(&store.group.records, owner(), BUCKET, &all).unwrap().versions {
+            if listed.record.kind == VersionKind::DeleteMarker {
+                continue;
+            }
+            prop_assert!(listed.record.archived().is_none() || listed.record.restore_status().is_some());
             let pieces = store.read(&listed.key, listed.record.version).pieces;
             prop_assert!(pieces.iter().all(|piece| lies_in(piece, listed.record.target_class())));
         }

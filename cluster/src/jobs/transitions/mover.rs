@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -146,7 +146,8 @@ impl Mover {
                 && copies.len() < PARTS_AT_ONCE
                 && let Some(piece) = waiting.next()
             {
-                copies.push(self.move_piece(space, queued.clone(), piece, target));
+                let moved = self.move_piece(space, queued.clone(), piece.clone(), target);
+                copies.push(moved.map_err(move |error| (piece, error)));
                 continue;
             }
             let Some(result) = copies.next().await else { break };
@@ -154,8 +155,13 @@ impl Mover {
                 is_current = result;
             }
         }
-        if !is_current? || waiting.next().is_some() {
-            return Ok(());
+        match is_current {
+            Ok(true) if waiting.next().is_none() => {}
+            Ok(_) => return Ok(()),
+            Err((piece, error)) if is_loss(&error) && has_other_blob(&archived, &piece) => {
+                return self.revert(space, queued.clone(), &archived, error).await;
+            }
+            Err((_, error)) => return Err(error),
         }
         // The pieces that were copied just now have been read back already.
         if !keeps_archived
@@ -174,9 +180,7 @@ impl Mover {
         for piece in pieces {
             let _buffer = self.buffers.acquire_many(buffer_mib(piece)).await;
             match self.data.verify(&piece.content, piece.bytes).await {
-                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt) => {
-                    return Ok(Some(error));
-                }
+                Err(error) if is_loss(&error) => return Ok(Some(error)),
                 verified => verified?,
             }
         }
@@ -240,6 +244,15 @@ impl Mover {
             _ => Ok(true),
         }
     }
+}
+
+/// Returns whether the archived content has another blob for this part. If not, reading it again would gain nothing.
+fn has_other_blob(archived: &[Piece], piece: &Piece) -> bool {
+    archived.iter().any(|other| other.part == piece.part && other.content != piece.content)
+}
+
+fn is_loss(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt)
 }
 
 fn is_blob(content: &Content) -> bool {

@@ -1,9 +1,9 @@
 //! A restored version takes its archived content along, which may be the only intact one.
 
-use super::at;
 use super::client::versions_of;
 use super::groups::Groups;
 use super::rows::Rows;
+use super::{at, forward, rename};
 use crate::bucket_range::{Edge, Goal, RangeChange};
 use crate::id::{BlobId, UploadId};
 use crate::notification::EventKind;
@@ -150,6 +150,28 @@ fn a_version_that_moves_before_its_copy_is_made_keeps_its_archived_content() {
         restore.copy_back();
         restore.finish_and_expire();
         assert_eq!(restore.blobs(), [ARCHIVED]);
+    }
+}
+
+#[test]
+fn a_rename_into_another_range_takes_the_archived_content_along() {
+    for part in [None, Some(1)] {
+        for is_refused in [false, true] {
+            let mut restore = Restore::begin(part);
+            restore.copy_back();
+            let groups = &mut restore.groups;
+            let home = groups.home;
+            let upper = groups.split(Edge::Upper, at("m"));
+            forward(groups, upper, home, &rename(upper.bucket, NAME, "a"));
+            if is_refused {
+                groups.put_inline("a", 10);
+            }
+            groups.deliver_all();
+            let (range, name) = if is_refused { (upper, NAME) } else { (home, "a") };
+            let record = versions_of(groups.view(range.owner), range, name).remove(0).record;
+            assert!(record.is_queued() && record.fallback().is_some(), "{record:?}");
+            assert_eq!(restore.blobs(), [ARCHIVED, COPY]);
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use crate::replication::{
     Absence, PutReplica, Replica, ReplicaContent, ReplicaObject, ReplicaTags, Replication, ReplicationState,
     SetReplicaTags,
 };
+use crate::transition::SharedTiering;
 use crate::upload::apply::{PARTS_MAX, UploadLocator};
 use crate::upload::complete::etag_of_parts;
 use crate::upload::{self, PartRecord, PartReference, UploadRecord};
@@ -72,7 +73,7 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
         lock,
         // Access control lists are not replicated: the users of another region have other numbers there.
         options: VersionOptions { sealed_key, storage_class, ..VersionOptions::default() },
-        tiering: None,
+        tiering: bucket.new_tiering()?,
     };
     if let Some(Absence::TagsFirst(tags)) = absence {
         record.take_later_tags(&tags);
@@ -143,10 +144,11 @@ fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaO
 fn content_of_source(bucket: &mut BucketDraft<'_, '_>, source: BucketId, replica: &Replica) -> Decision<Stored> {
     let selector = VersionSelector::Id(replica.version);
     let found = object::query::version(bucket.draft.view(), bucket.space.owner, source, &replica.key, selector)?;
-    bucket.draft.is_content_tiered = found.as_ref().is_some_and(|(version, _)| version.may_be_tiered());
-    match found.map(|(version, _)| (version.kind, version.options.sealed_key)) {
-        Some((VersionKind::Object(object), sealed_key)) => Ok((object.content, sealed_key)),
-        Some((VersionKind::DeleteMarker, _)) | None => Err(Refusal::CopySourceGone.into()),
+    let (version, _) = found.ok_or(Refusal::CopySourceGone)?;
+    bucket.draft.shared_tiering = SharedTiering::from(&version);
+    match version.kind {
+        VersionKind::Object(object) => Ok((object.content, version.options.sealed_key)),
+        VersionKind::DeleteMarker => Err(Refusal::CopySourceGone.into()),
     }
 }
 
