@@ -73,8 +73,18 @@ pub type Position = (NodeId, Option<BlobId>);
 struct Row {
     key: Vec<u8>,
     value: Vec<u8>,
-    /// Each with the size of its body after compression, and the size of its chunks.
-    blobs: Vec<(BlobId, u64, u32)>,
+    pieces: Vec<Piece>,
+}
+
+/// A blob, the size of its body after compression, and the size of its chunks.
+type SizedBlob = (BlobId, u64, u32);
+
+/// The blob of an object or of one of its parts.
+#[derive(Clone, Copy)]
+struct Piece {
+    blob: SizedBlob,
+    /// The same bytes on the tier of a restored object.
+    fallback: Option<SizedBlob>,
 }
 
 /// Rows of the group of `owner`, and the key at which the next page begins.
@@ -166,10 +176,17 @@ impl Losses {
             None => self.rows_by_key(keys, from).await?,
         };
         let Page { owner, bucket, mut rows, gap, next } = page;
-        let unreadable = self.unreadable(rows.iter().flat_map(|row| row.blobs.clone()).collect()).await?;
+        let pieces = rows.iter().flat_map(|row| &row.pieces);
+        let unreadable = self.unreadable(pieces.clone().map(|piece| piece.blob).collect()).await?;
+        let needed = pieces.filter(|piece| unreadable.contains(&piece.blob.0)).filter_map(|piece| piece.fallback);
+        let unreadable_fallbacks = self.unreadable(needed.collect()).await?;
         // Skip what was deleted meanwhile, which is gone from the disks too.
         let lost_blobs = self.still_referenced(unreadable).await?;
-        rows.retain(|row| row.blobs.iter().any(|(blob, ..)| lost_blobs.contains(blob)));
+        let is_lost = |piece: &Piece| {
+            lost_blobs.contains(&piece.blob.0)
+                && piece.fallback.is_none_or(|(fallback, ..)| unreadable_fallbacks.contains(&fallback))
+        };
+        rows.retain(|row| row.pieces.iter().any(is_lost));
         if rows.is_empty() {
             return Ok((gap.into_iter().collect(), next));
         }
@@ -259,13 +276,12 @@ impl Losses {
         Ok(referenced)
     }
 
-    async fn unreadable(&self, blobs: BTreeSet<(BlobId, u64, u32)>) -> Result<BTreeSet<BlobId>> {
+    async fn unreadable(&self, blobs: BTreeSet<SizedBlob>) -> Result<BTreeSet<BlobId>> {
         // A restore leaves these IDs for bytes that the backup lacked.
         let (skipped, stored): (Vec<_>, Vec<_>) =
             blobs.into_iter().partition(|(blob, ..)| *blob == blob.without_volume());
         let mut unreadable: BTreeSet<BlobId> = skipped.into_iter().map(|(blob, ..)| blob).collect();
-        let layout =
-            |&(blob, bytes, chunk_bytes): &(BlobId, u64, u32)| BlobLayout::for_body(blob, bytes, chunk_bytes).check();
+        let layout = |&(blob, bytes, chunk_bytes): &SizedBlob| BlobLayout::for_body(blob, bytes, chunk_bytes).check();
         let (remote, stored): (Vec<_>, Vec<_>) =
             stored.into_iter().partition(|(blob, ..)| TierId::from_remote_blob(*blob).is_some());
         let remote: Vec<BlobLayout> = remote.iter().map(layout).collect::<Result<_>>()?;
@@ -422,25 +438,32 @@ fn rows(view: &dyn MetadataView, range: &KeyRange) -> Result<(Vec<Row>, Option<V
         // Parts count with the object that they belong to.
         let mut referencing = ReferencingRecord::read(&key, &value)?
             .filter(|referencing| !matches!(referencing, ReferencingRecord::Part(_)));
-        let contents = match referencing.as_mut().and_then(ReferencingRecord::content) {
-            Some((Content::Parts { bucket, upload }, _)) => {
-                let parts = upload::query::parts(view, space.owner, *bucket, *upload, 0, usize::MAX)?;
-                parts.into_iter().map(|part| (part.content, part.bytes)).collect()
-            }
-            Some((content, bytes)) => vec![(content.clone(), bytes)],
-            None => continue,
-        };
-        let in_chunks = |(content, bytes)| match content {
-            Content::Blob { blob, chunk_bytes, compression, .. } => {
-                Some((blob, Compression::body_bytes(compression, bytes), chunk_bytes))
-            }
+        let fallback = match &referencing {
+            Some(ReferencingRecord::Version(version)) => version.fallback().cloned(),
             _ => None,
         };
-        let blobs: Vec<_> = contents.into_iter().filter_map(in_chunks).collect();
-        count += blobs.len();
-        rows.push(Row { key, value, blobs });
+        let Some((content, bytes)) = referencing.as_mut().and_then(ReferencingRecord::content) else { continue };
+        let fallbacks = fallback.map(|content| blobs_of(view, space.owner, &content, bytes)).transpose()?;
+        let fallbacks = fallbacks.into_iter().flatten().chain(std::iter::repeat(None));
+        let blobs = blobs_of(view, space.owner, content, bytes)?.into_iter().zip(fallbacks);
+        let pieces: Vec<Piece> = blobs.filter_map(|(blob, fallback)| Some(Piece { blob: blob?, fallback })).collect();
+        count += pieces.len();
+        rows.push(Row { key, value, pieces });
     }
     Ok((rows, None))
+}
+
+/// Returns the blob of a content, or that of each of its parts. It is `None` if the bytes are not in chunks.
+fn blobs_of(view: &dyn MetadataView, owner: OwnerKey, content: &Content, bytes: u64) -> Result<Vec<Option<SizedBlob>>> {
+    let in_chunks = |content: &Content, bytes| match *content {
+        Content::Blob { blob, chunk_bytes, compression, .. } => {
+            Some((blob, Compression::body_bytes(compression, bytes), chunk_bytes))
+        }
+        _ => None,
+    };
+    let &Content::Parts { bucket, upload } = content else { return Ok(vec![in_chunks(content, bytes)]) };
+    let parts = upload::query::parts(view, owner, bucket, upload, 0, usize::MAX)?;
+    Ok(parts.iter().map(|part| in_chunks(&part.content, part.bytes)).collect())
 }
 
 /// Returns the bucket, name and kind of a lost record, or `None` if its bucket was dropped.

@@ -362,6 +362,7 @@ impl ObjectService {
             return Err(Error::Vanished);
         }
         let restore = version.restore_status();
+        let fallback = version.fallback().cloned().map(Box::new);
         let VersionKind::Object(object) = version.kind else {
             return Err(Error::DeleteMarker { marker: Box::new(version), is_explicit_version });
         };
@@ -387,6 +388,7 @@ impl ObjectService {
             restore,
             object,
             manifest,
+            fallback,
         };
         self.sources.keep(&found);
         Ok(found)

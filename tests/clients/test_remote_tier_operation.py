@@ -206,6 +206,27 @@ def test_a_damaged_restored_copy_does_not_cost_the_tier_its_blob(new_tier, endin
     forgive_errors(server)
 
 
+def test_an_object_whose_restored_copy_is_damaged_is_read_from_its_tier_and_is_not_lost(new_tier):  # noqa: F811
+    tier = new_tier("minio")
+    server, here, there = tier.server, Place.create(tier.server.endpoint), tier.remote.place
+    bodies = {"whole": payload(3 * MIB, 1), "parts": payload(8 * MIB, 2)}
+    here.put("whole", bodies["whole"], StorageClass=COLD)
+    here.put_in_parts("parts", bodies["parts"], StorageClass=COLD)
+    tier.wait_for_blobs(3)
+    for key, body in bodies.items():
+        restore_for_days(here, key)
+        damage_local_copy(server, body[-MIB // 2 :])
+    for key, body in bodies.items():
+        assert here.get(key) == body
+        assert here.get(key, Range=f"bytes={MIB + 1}-") == body[MIB + 1 :]
+    assert admin(server, "lost", "list")["lost"] == []
+
+    for blob in blobs_on(there):
+        there.delete(blob)
+    assert sorted(item["name"] for item in admin(server, "lost", "list")["lost"]) == sorted(bodies)
+    forgive_errors(server)
+
+
 @pytest.mark.parametrize("new_class", ["STANDARD", COLD])
 def test_a_copy_onto_itself_does_not_lose_an_object_whose_restored_copy_is_damaged(new_tier, new_class):  # noqa: F811
     tier = new_tier("minio")

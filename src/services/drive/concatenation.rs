@@ -112,7 +112,13 @@ impl DriveService {
             // The session was aborted in the meantime.
             return Err(Error::Refused(Refusal::NoSuchSession));
         }
-        Ok(StoredContent { owner, content: Content::Parts { bucket, upload }, bytes, manifest: Some(manifest) })
+        Ok(StoredContent {
+            owner,
+            content: Content::Parts { bucket, upload },
+            bytes,
+            manifest: Some(manifest),
+            fallback: None,
+        })
     }
 
     /// Closes a partial upload, which is deleted soon after. Succeeds if it is deleted already, or was closed by

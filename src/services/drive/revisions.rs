@@ -221,5 +221,5 @@ pub(crate) fn stored_content(
         Content::Parts { bucket, upload } => upload::query::manifest(view, owner, bucket, upload)?,
         _ => None,
     };
-    Ok(StoredContent { owner, content: revision.content.clone(), bytes: revision.bytes, manifest })
+    Ok(StoredContent { owner, content: revision.content.clone(), bytes: revision.bytes, manifest, fallback: None })
 }

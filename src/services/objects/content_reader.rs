@@ -9,7 +9,8 @@ use futures::stream::BoxStream;
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::object::Content;
-use onggi_cluster::metadata::upload::{self, ManifestRecord, PartRecord};
+use onggi_cluster::metadata::upload::{self, ManifestRecord};
+use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{ContentStream, DataClient, DataKey, ErrorKind as ClusterErrorKind};
 
 use crate::error::{BoxError, Error, Result};
@@ -46,6 +47,8 @@ pub(crate) struct StoredContent {
     pub bytes: u64,
     /// Only set for a completed multipart upload.
     pub manifest: Option<ManifestRecord>,
+    /// The same bytes on the tier of a restored object. They are read where the content cannot be.
+    pub fallback: Option<Box<Content>>,
 }
 
 #[derive(Clone)]
@@ -120,49 +123,55 @@ impl ContentReader {
         if range.is_empty() {
             return Ok(Vec::new());
         }
+        let fallback = stored.fallback.clone();
         let Content::Parts { bucket, upload } = stored.content else {
-            return Ok(vec![Segment { content: stored.content.clone(), bytes: stored.bytes, range }]);
+            return Ok(vec![Segment { content: stored.content.clone(), fallback, bytes: stored.bytes, range }]);
         };
         let manifest = stored.manifest.clone().ok_or(Error::Vanished)?;
         let owner = stored.owner;
         let parts = parts_of_range(&manifest, range);
-        let segments = self
-            .metadata
-            .read_owner(owner, move |view| {
-                parts
-                    .iter()
-                    .map(|(index, range)| {
-                        let (number, _) = manifest.parts[*index];
-                        let part = upload::query::part(view, owner, bucket, upload, number)?;
-                        Ok(part.map(|part| segment_of_part(part, range.clone())))
-                    })
-                    .collect::<onggi_cluster::Result<Option<Vec<Segment>>>>()
-            })
-            .await?;
-        segments.ok_or(Error::Vanished)
+        let read = move |view: &dyn MetadataView| {
+            let mut segments = Vec::with_capacity(parts.len());
+            for (index, range) in &parts {
+                let (number, _) = manifest.parts[*index];
+                let Some(part) = upload::query::part(view, owner, bucket, upload, number)? else { return Ok(None) };
+                let archived = match fallback.as_deref() {
+                    Some(&Content::Parts { bucket, upload }) => {
+                        upload::query::part(view, owner, bucket, upload, number)?
+                    }
+                    _ => None,
+                };
+                let fallback =
+                    archived.map(|archived| Box::new(archived.content)).filter(|other| **other != part.content);
+                segments.push(Segment { content: part.content, fallback, bytes: part.bytes, range: range.clone() });
+            }
+            Ok(Some(segments))
+        };
+        self.metadata.read_owner(owner, read).await?.ok_or(Error::Vanished)
     }
 
     /// Reads the segments one after the other. Each is opened when the one before it was read.
     fn stream(&self, owner: OwnerKey, key: Option<DataKey>, segments: Vec<Segment>) -> ContentStream {
         if let [only] = &segments[..]
-            && only.content.external().is_none()
+            && !only.has_other_source()
         {
             return self.open(key.as_ref(), only);
         }
         let reader = self.clone();
         let open = move |segment: Segment| -> ContentStream {
             let pieces = reader.open(key.as_ref(), &segment);
-            if segment.content.external().is_none() {
+            if !segment.has_other_source() {
                 return pieces;
             }
-            let read = ExternalRead { reader: reader.clone(), owner, key: key.clone(), segment, pieces };
-            Box::pin(futures::stream::try_unfold(read, ExternalRead::next_piece))
+            let read =
+                ResumableRead { reader: reader.clone(), owner, key: key.clone(), segment, pieces, first_error: None };
+            Box::pin(futures::stream::try_unfold(read, ResumableRead::next_piece))
         };
         Box::pin(futures::stream::iter(segments).map(open).flatten())
     }
 
     fn open(&self, key: Option<&DataKey>, segment: &Segment) -> ContentStream {
-        let Segment { content, bytes, range } = segment;
+        let Segment { content, bytes, range, .. } = segment;
         if let (Some(flight), Some(body)) = (&self.flight, content.external()) {
             return flight.read(self.data.clone(), body.clone(), range.clone());
         }
@@ -178,22 +187,32 @@ impl ContentReader {
 #[derive(Clone, Debug, PartialEq)]
 struct Segment {
     content: Content,
+    fallback: Option<Box<Content>>,
     /// Size of the whole content.
     bytes: u64,
     range: Range<u64>,
 }
 
-/// A read of an external body, which may be copied in, and freed at its source, while it is read.
-struct ExternalRead {
+impl Segment {
+    fn has_other_source(&self) -> bool {
+        self.fallback.is_some() || self.content.external().is_some()
+    }
+}
+
+/// A read that can continue elsewhere after an error. A restored copy may be lost, and an external body may be copied
+/// in, and freed at its source, while it is read.
+struct ResumableRead {
     reader: ContentReader,
     owner: OwnerKey,
     key: Option<DataKey>,
     /// What is left to read.
     segment: Segment,
     pieces: ContentStream,
+    /// Why the fallback is being read.
+    first_error: Option<onggi_cluster::Error>,
 }
 
-impl ExternalRead {
+impl ResumableRead {
     async fn next_piece(mut self) -> onggi_cluster::Result<Option<(Bytes, Self)>> {
         loop {
             match self.pieces.next().await {
@@ -202,9 +221,25 @@ impl ExternalRead {
                     self.segment.range.start += piece.len() as u64;
                     return Ok(Some((piece, self)));
                 }
-                Some(Err(error)) => self.continue_from_copy(error).await?,
+                Some(Err(error)) => self.resume(error).await?,
             }
         }
+    }
+
+    async fn resume(&mut self, error: onggi_cluster::Error) -> onggi_cluster::Result<()> {
+        if let Some(of_restored_copy) = self.first_error.take() {
+            tracing::debug!(%error, "a restored object cannot be read from its tier either");
+            return Err(of_restored_copy);
+        }
+        let Some(archived) = self.segment.fallback.take() else { return self.continue_from_copy(error).await };
+        self.first_error = Some(error);
+        self.continue_from(*archived);
+        Ok(())
+    }
+
+    fn continue_from(&mut self, content: Content) {
+        self.segment.content = content;
+        self.pieces = self.reader.open(self.key.as_ref(), &self.segment);
     }
 
     /// Fails with `error` unless the body was copied in meanwhile.
@@ -215,8 +250,7 @@ impl ExternalRead {
         match found.map(|(_, found)| found) {
             Some(found) if found.content.external().is_some() => Err(error),
             Some(found) if found.bytes == self.segment.bytes => {
-                self.segment.content = found.content;
-                self.pieces = self.reader.open(self.key.as_ref(), &self.segment);
+                self.continue_from(found.content);
                 Ok(())
             }
             _ => Err(onggi_cluster::Error::new(ClusterErrorKind::NotFound, "the content was deleted")),
@@ -242,10 +276,6 @@ fn parts_of_range(manifest: &ManifestRecord, range: Range<u64>) -> Vec<(usize, R
         start = end;
     }
     slices
-}
-
-fn segment_of_part(part: PartRecord, range: Range<u64>) -> Segment {
-    Segment { content: part.content, bytes: part.bytes, range }
 }
 
 #[cfg(test)]

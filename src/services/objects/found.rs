@@ -11,7 +11,7 @@ use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::alias::{self, VersionAlias};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
-use onggi_cluster::metadata::object::{CustomerKeyRecord, ObjectRecord, StorageClass};
+use onggi_cluster::metadata::object::{Content, CustomerKeyRecord, ObjectRecord, StorageClass};
 use onggi_cluster::metadata::replication::ReplicationState;
 use onggi_cluster::metadata::transition::RestoreStatus;
 use onggi_cluster::metadata::upload::ManifestRecord;
@@ -60,6 +60,8 @@ pub struct FoundObject {
     pub object: ObjectRecord,
     /// Only set for content in parts.
     pub(crate) manifest: Option<ManifestRecord>,
+    /// See `StoredContent::fallback`.
+    pub(crate) fallback: Option<Box<Content>>,
 }
 
 impl FoundObject {
@@ -110,6 +112,7 @@ impl FoundObject {
             content: self.object.content.clone(),
             bytes: self.object.bytes,
             manifest: self.manifest.clone(),
+            fallback: self.fallback.clone(),
         }
     }
 
@@ -199,6 +202,7 @@ mod tests {
             restore: None,
             object,
             manifest: Some(ManifestRecord { parts: vec![(1, 10), (4, 5)] }),
+            fallback: None,
         }
     }
 
