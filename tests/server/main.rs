@@ -22,6 +22,7 @@ mod metrics;
 mod mirrors;
 mod notifications;
 mod output;
+mod partial_outage;
 mod place;
 mod proxies;
 mod recover;

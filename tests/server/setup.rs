@@ -5,7 +5,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::http::{get, s3, send, signed};
-use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, server};
+use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, free_address, server};
+use crate::partial_outage::{create_apart, four_nodes, wait_for_partial_outage};
 
 const DOCUMENT: &str = r#"
 [users.ana]
@@ -89,4 +90,28 @@ fn a_fault_in_the_setup_stops_the_start() {
         let output = server(&data_dir).env("ONGGI_SETUP_FILE", &file).output().unwrap();
         assert!(!output.status.success() && error_of(&output).contains(expected), "{}", error_of(&output));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn webhooks_are_declared_and_added_while_the_group_of_a_notified_user_is_unavailable() {
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("setup.toml");
+    let url = format!("http://{}/events", free_address());
+    let webhook = format!("[webhooks.hook]\nurl = {url:?}\n");
+    std::fs::write(&file, &webhook).unwrap();
+    let setup_file = format!("setup_file={}", file.display());
+    let flags = ["--set", &setup_file, "--set", "notifications.allowed_networks=127.0.0.0/8"];
+    let (places, mut nodes) = four_nodes(&directory, &flags);
+    let (user, voters) = create_apart(&nodes[&1], "user");
+    let with_bucket = directory.path().join("with-bucket.toml");
+    std::fs::write(&with_bucket, format!("{webhook}[buckets.logs]\nowner = {user:?}\nnotifications = 'hook'")).unwrap();
+    nodes[&1].admin_ok(&["apply", with_bucket.to_str().unwrap()]);
+
+    for number in &voters {
+        nodes.remove(number).unwrap().kill();
+    }
+    let restarted = places[&voters[2]].start();
+    wait_for_partial_outage(&restarted, &user).await;
+    let added = restarted.admin_json(&["notification-target", "add", "other", &url]);
+    assert!(added["targets"][1]["problem"].as_str().unwrap().contains("could not be counted"), "{added}");
 }

@@ -111,7 +111,7 @@ impl NotificationService {
             self.metadata.require_level(Level(3)).await?;
         }
         if !rules.is_empty() {
-            let targets = self.metadata.read_system(|view| notification::query::notification_targets(view)).await?;
+            let targets = self.targets().await?;
             let is_known =
                 |rule: &NotificationRule| targets.iter().any(|known| Some(known.name.as_str()) == rule.target());
             if !rules.iter().all(is_known) {
@@ -130,18 +130,18 @@ impl NotificationService {
         self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await.map(drop)
     }
 
-    /// Returns the names of all targets. Unlike `targets`, it needs only the system group.
-    pub async fn target_names(&self) -> Result<Vec<String>> {
-        let targets = self.metadata.read_system(notification::query::notification_targets).await?;
-        Ok(targets.into_iter().map(|target| target.name).collect())
+    /// Returns the targets by name.
+    pub async fn targets(&self) -> Result<Vec<NotificationTargetRecord>> {
+        self.metadata.read_system(notification::query::notification_targets).await
     }
 
-    /// Returns the targets by name, each with its counts of events in the buckets of all users.
-    pub async fn targets(&self) -> Result<Vec<(NotificationTargetRecord, EventCounts)>> {
-        let read = self.metadata.read_system(|view| {
-            Ok((notification::query::notification_targets(view)?, notification::query::notified_users(view)?))
-        });
-        let (targets, users) = read.await?;
+    pub async fn target_names(&self) -> Result<Vec<String>> {
+        Ok(self.targets().await?.into_iter().map(|target| target.name).collect())
+    }
+
+    /// Returns the counts of events for each target. It needs every group of every user who has had a rule.
+    pub async fn event_counts(&self) -> Result<BTreeMap<String, EventCounts>> {
+        let users = self.metadata.read_system(notification::query::notified_users).await?;
         let mut all: BTreeMap<String, EventCounts> = BTreeMap::new();
         for user in users {
             let counts_per_key = self.metadata.read_keys(user, notification::query::event_counts).await?;
@@ -154,11 +154,7 @@ impl NotificationService {
                 }
             }
         }
-        let with_counts = |target: NotificationTargetRecord| {
-            let counts = all.remove(&target.name).unwrap_or_default();
-            (target, counts)
-        };
-        Ok(targets.into_iter().map(with_counts).collect())
+        Ok(all)
     }
 
     /// Returns whether many events wait for a target, anywhere in the cluster. The answer may be some seconds old.
@@ -170,10 +166,11 @@ impl NotificationService {
             }
             known.asked_at = Some(Instant::now());
         }
-        let targets = tokio::time::timeout(BACKLOG_TIMEOUT, self.targets()).await;
+        let read = async { Ok::<_, Error>((self.target_names().await?, self.event_counts().await?)) };
+        let read = tokio::time::timeout(BACKLOG_TIMEOUT, read).await;
         let mut known = self.backlog.lock();
-        if let Ok(Ok(targets)) = targets {
-            known.exists = targets.iter().any(|(_, counts)| counts.waiting >= BACKLOG_MIN);
+        if let Ok(Ok((names, counts))) = read {
+            known.exists = names.iter().filter_map(|name| counts.get(name)).any(|counts| counts.waiting >= BACKLOG_MIN);
         }
         known.exists
     }

@@ -1,11 +1,13 @@
 //! Notification targets: the webhooks and brokers that receive the events of buckets.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_brokers::Broker;
-use onggi_cluster::metadata::notification::{is_broker_id, is_target_name, split_target_id, target_arn};
+use onggi_cluster::metadata::notification::{EventCounts, is_broker_id, is_target_name, split_target_id, target_arn};
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
@@ -39,7 +41,7 @@ pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -
         let broker = Broker::new(&url, options).map_err(|error| AdminError::invalid(format!("{error:#}")))?;
         api.webhooks.check_broker(&broker).await.map_err(|error| AdminError::invalid(error.to_string()))?;
         api.services.notifications.set_broker(&name, &broker).await?;
-        return list_notification_targets(State(api)).await;
+        return targets_after_change(&api).await;
     }
     if !options.is_empty() {
         return Err(AdminError::invalid(
@@ -52,15 +54,37 @@ pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -
     api.webhooks.check(&url).await.map_err(|error| AdminError::invalid(error.to_string()))?;
     let token = token.map(Secret::new);
     api.services.notifications.set_target(name, url, token.as_ref()).await?;
-    list_notification_targets(State(api)).await
+    targets_after_change(&api).await
+}
+
+/// The change is made, so an unavailable group must not turn its reply into an error.
+async fn targets_after_change(api: &AdminApi) -> Result<Json<NotificationTargets>> {
+    match api.services.notifications.event_counts().await {
+        Ok(counts) => targets_with(api, counts).await,
+        Err(error) => {
+            let mut all = targets_with(api, BTreeMap::new()).await?;
+            for target in &mut all.targets {
+                target.problem = Some(format!("its events could not be counted: {error}"));
+            }
+            Ok(all)
+        }
+    }
 }
 
 /// List notification targets
 #[utoipa::path(get, path = "/notification-targets", responses((status = 200, body = NotificationTargets)))]
 pub async fn list_notification_targets(State(api): State<AdminApi>) -> Result<Json<NotificationTargets>> {
+    targets_with(&api, api.services.notifications.event_counts().await?).await
+}
+
+async fn targets_with(
+    api: &AdminApi,
+    mut all_counts: BTreeMap<String, EventCounts>,
+) -> Result<Json<NotificationTargets>> {
     let notifications = &api.services.notifications;
     let mut targets = Vec::new();
-    for (record, counts) in notifications.targets().await? {
+    for record in notifications.targets().await? {
+        let counts = all_counts.remove(&record.name).unwrap_or_default();
         let (name, kind) = split_target_id(&record.name);
         // If the options cannot be decrypted, the target's problem says so.
         let broker = if is_broker_id(&record.name) { notifications.broker(&record).ok() } else { None };

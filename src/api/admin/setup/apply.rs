@@ -321,7 +321,7 @@ impl Run<'_> {
         // The URL is removed from the message, because it may contain a secret.
         api.webhooks.check(url).await.map_err(|error| anyhow!(error.to_string().replace(url, "the URL")))?;
         let token = webhook.token.as_ref().map(|token| token.expose().as_bytes().to_vec());
-        let is_same = notifications.targets().await?.iter().any(|(target, _)| {
+        let is_same = notifications.targets().await?.iter().any(|target| {
             target.name == *name && target.url == url && notifications.token(target).is_ok_and(|known| known == token)
         });
         if !is_same && self.record_change(format!("set webhook {name}")) {

@@ -223,7 +223,7 @@ impl Bucket {
             let target = rule.target().unwrap_or_default();
             let is_known = run.document.webhooks.iter().any(|webhook| webhook.name == target)
                 || run.document.brokers.iter().any(|declared| broker_id(&declared.name, &declared.broker) == target)
-                || services.notifications.targets().await?.iter().any(|(known, _)| known.name == target);
+                || services.notifications.targets().await?.iter().any(|known| known.name == target);
             let (name, kind) = split_target_id(target);
             ensure!(
                 is_known || !is_broker_id(target),

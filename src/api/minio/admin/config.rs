@@ -86,7 +86,7 @@ impl Call<'_> {
 
         // No start removes a target, so that happens first: if it fails, the call can be repeated.
         let notifications = &self.context.services.notifications;
-        for (target, _) in notifications.targets().await? {
+        for target in notifications.targets().await? {
             let is_in = |outcome: &Outcome| {
                 outcome.webhooks.iter().any(|webhook| webhook.name == target.name)
                     || outcome.brokers.iter().any(|broker| broker.id() == target.name)
