@@ -148,7 +148,8 @@ impl SourceService {
             }
             Some(job)
         })
-        .await
+        .await?;
+        self.metadata.share_settings(home).await
     }
 
     async fn begin(
