@@ -299,16 +299,20 @@ impl SiteRequest<'_> {
         }
         let is_folder = self.key.is_empty() || self.key.ends_with('/');
         let key = if is_folder { format!("{}{index}", self.key) } else { self.key.to_owned() };
-        let error = match read(self.method.clone(), key.clone(), WebsiteReadMode::Conditional).await {
+        let mut error = match read(self.method.clone(), key.clone(), WebsiteReadMode::Conditional).await {
             Ok(reply) => return Ok(apply_object_redirect(reply)),
             Err(error) => error,
         };
         let is_missing = matches!(error.code, ErrorCode::NoSuchKey | ErrorCode::AccessDenied);
-        if is_missing
-            && !is_folder
-            && read(Method::HEAD, format!("{key}/{index}"), WebsiteReadMode::Unconditional).await.is_ok()
-        {
-            return Ok(redirect(StatusCode::FOUND, &RedirectTarget::default().url(self, &format!("{key}/"))));
+        if is_missing && !is_folder {
+            match read(Method::HEAD, format!("{key}/{index}"), WebsiteReadMode::Unconditional).await {
+                Ok(_) => {
+                    return Ok(redirect(StatusCode::FOUND, &RedirectTarget::default().url(self, &format!("{key}/"))));
+                }
+                // The folder may exist, in a key range that is unavailable. Browsers and proxies would cache a 404.
+                Err(failure) if failure.code.status().is_server_error() => error = failure,
+                Err(_) => {}
+            }
         }
         let status = error.code.status();
         if let Some(reply) = routed(Some(status)) {
