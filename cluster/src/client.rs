@@ -318,6 +318,11 @@ impl MetadataClient {
         self.inner.reader.group_of(owner)
     }
 
+    /// Returns whether a majority of the owner's group is reachable.
+    pub(crate) fn reaches_owner(&self, owner: OwnerKey) -> bool {
+        self.inner.proposer.reaches_owner(owner)
+    }
+
     /// Returns a value that changes with every change in the route's group. For the system group, it comes from this
     /// node's own copy.
     pub async fn log_position(&self, route: Route) -> Result<Option<Bytes>> {

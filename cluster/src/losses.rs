@@ -16,7 +16,7 @@ use crate::client::ranges::InRange;
 use crate::client::{MetadataClient, Route};
 use crate::data::{BlobAvailability, BlobLayout, DataClient};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, EntryId, NodeId, OwnerKey, UserId, VersionId};
+use crate::id::{BlobId, BucketId, EntryId, NodeId, OwnerKey, UserId, VersionId};
 use crate::metadata::bucket::BucketRecord;
 use crate::metadata::bucket_range::NameRange;
 use crate::metadata::command::Change;
@@ -30,7 +30,7 @@ use crate::metadata::tier::TierId;
 use crate::metadata::tree::{PlaceRecord, query as tree};
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::volume::VolumeRecord;
-use crate::metadata::{bucket, upload};
+use crate::metadata::{bucket, spread, upload};
 
 /// The format level from which all nodes can report what they store.
 const LEVEL: Level = Level(3);
@@ -93,7 +93,7 @@ struct Page {
     /// The name of the bucket, if the rows were read by name. Their range may have ended since.
     bucket: Option<String>,
     rows: Vec<Row>,
-    /// The names that a page without rows has skipped, because no range holds them.
+    /// The names that a page without rows has skipped, because no available range holds them.
     gap: Option<LostContent>,
     next: Option<Vec<u8>>,
 }
@@ -173,7 +173,7 @@ impl Losses {
         let from = from.unwrap_or_default();
         let page = match NamePosition::parse(&from).filter(|position| keys.contains(position.home.owner)) {
             Some(position) => self.rows_by_name(position).await?,
-            None => self.rows_by_key(keys, from).await?,
+            None => self.rows_by_key(user, keys, from).await?,
         };
         let Page { owner, bucket, mut rows, gap, next } = page;
         let pieces = rows.iter().flat_map(|row| &row.pieces);
@@ -201,13 +201,31 @@ impl Losses {
     }
 
     /// Reads the user's records in the order of their keys, up to the next divided bucket.
-    async fn rows_by_key(&self, keys: RangeRecord, from: Vec<u8>) -> Result<Page> {
+    async fn rows_by_key(&self, user: UserId, keys: RangeRecord, from: Vec<u8>) -> Result<Page> {
         let owner = OwnerSpace::owner_of(&from).unwrap_or(keys.first).clamp(keys.first, keys.last);
         let part = self.metadata.first_part(RangeRecord { first: owner, ..keys });
         let range = OwnerSpace::owners_between(part.first, part.last).starting_at(from);
-        let (rows, next) = self.metadata.read(Route::Owner(owner), move |view| rows(view, &range)).await?;
+        let (rows, next) = match self.metadata.read(Route::Owner(owner), move |view| rows(view, &range)).await {
+            // The walk by names lists the ranges that are unavailable.
+            Err(error) if self.is_unavailable(owner, &error) && self.has_only_ranges(user, part).await? => {
+                (Vec::new(), None)
+            }
+            read => read?,
+        };
         let next = next.or_else(|| keys.after(part.last).map(|rest| OwnerSpace(rest.first).all().from));
         Ok(Page { owner, bucket: None, rows, gap: None, next })
+    }
+
+    /// Returns whether a read has failed because the key's group has no majority.
+    fn is_unavailable(&self, key: OwnerKey, error: &Error) -> bool {
+        error.kind() == ErrorKind::Unavailable && !self.metadata.reaches_owner(key)
+    }
+
+    /// Returns whether these keys have neither the user's drive nor the home of any bucket.
+    async fn has_only_ranges(&self, user: UserId, keys: RangeRecord) -> Result<bool> {
+        let spread_ids = self.metadata.read(Route::System, move |view| spread::buckets(view, user, "", None)).await?;
+        let mut homes = spread_ids.into_iter().map(|id| user.key_of(id)).chain([user.owner_key()]);
+        Ok(!homes.any(|home| keys.contains(home)))
     }
 
     /// Reads objects or versions in the range that holds their names, so that each is read once even if it moves.
@@ -221,12 +239,31 @@ impl Losses {
         let in_range = match read.await {
             Ok(Some(in_range)) => *in_range,
             Ok(None) => return Ok(Page::without_rows(home.owner, after_versions(home))),
-            Err(error) => return self.skip_lost_names(&position).await?.ok_or(error),
+            Err(error) => {
+                if let Some(page) = self.skip_unavailable_range(&position, &error).await? {
+                    return Ok(page);
+                }
+                return self.skip_lost_names(&position).await?.ok_or(error);
+            }
         };
         let end = in_range.names().and_then(|names| names.to);
         let InRange { owner, bucket, found: (rows, next) } = in_range;
         let next = next.map_or_else(|| position.continued_at(end.as_deref()), |key| home.same_row(&key));
         Ok(Page { owner, bucket: Some(bucket.name), rows, gap: None, next: Some(next) })
+    }
+
+    /// Returns a page that lists the rest of the name's range as one item, if its group has no majority.
+    async fn skip_unavailable_range(&self, position: &NamePosition, error: &Error) -> Result<Option<Page>> {
+        let home = position.home;
+        let Some(map) = self.metadata.range_map(home).await? else { return Ok(None) };
+        let is_lost = |id: &BucketId| self.is_unavailable(home.sibling(*id).owner, error);
+        let lost = map.candidates(&position.name).next().filter(is_lost);
+        let Some(end) = lost.and_then(|id| map.position(id)).map(|at| map.names(at).to) else { return Ok(None) };
+        let Some(record) = self.metadata.bucket_record(home).await? else { return Ok(None) };
+        let mut page = Page::without_rows(home.owner, position.continued_at(end.as_deref()));
+        let kind = LostKind::KeyRange { to: end };
+        page.gap = Some(LostContent { bucket: record.name, name: position.name.clone(), kind, bytes: 0 });
+        Ok(Some(page))
     }
 
     /// Returns a page that skips the gap if the name is in no range and in no parcel. A recovery without a majority can
@@ -254,7 +291,7 @@ impl Losses {
         Ok(Some(page))
     }
 
-    /// Returns those blobs that are referenced. Only the key in a blob's ID knows that, because it counts its loans.
+    /// Returns those blobs that may be referenced. Only the key in a blob's ID knows that, because it counts its loans.
     async fn still_referenced(&self, blobs: BTreeSet<BlobId>) -> Result<BTreeSet<BlobId>> {
         let mut by_key = BTreeMap::<OwnerKey, Vec<BlobId>>::new();
         for blob in blobs {
@@ -262,6 +299,10 @@ impl Losses {
         }
         let mut referenced = BTreeSet::new();
         for (owner, blobs) in by_key {
+            if !self.metadata.reaches_owner(owner) {
+                referenced.extend(blobs);
+                continue;
+            }
             let read = move |view: &dyn MetadataView| {
                 let mut found = Vec::new();
                 for blob in &blobs {

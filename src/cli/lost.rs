@@ -76,7 +76,12 @@ async fn collect_for_user(client: &AdminClient, user: u64, lost: &mut Vec<LostIt
     while let Some(key) = from {
         let page: LostPage =
             with_retries(0, async || client.get(&format!("/lost?user={user}&from={key}")).await).await?;
-        lost.extend(page.lost);
+        for item in page.lost {
+            // The walk meets an unavailable range among the objects, and again among the older versions.
+            if item.kind != KEY_RANGE || !lost.contains(&item) {
+                lost.push(item);
+            }
+        }
         from = page.next;
     }
     Ok(())

@@ -148,7 +148,7 @@ impl MetadataClient {
             };
             // After a split that this node has not heard of, the group refuses a part of the keys.
             let may_be_split = error.kind() == ErrorKind::Unavailable && part.first < part.last;
-            if !may_be_split || !attempts.next(self.inner.proposer.reaches_owner(part.first)).await {
+            if !may_be_split || !attempts.next(self.reaches_owner(part.first)).await {
                 return Err(error);
             }
         }

@@ -230,7 +230,7 @@ impl MetadataClient {
             }
         }
         // The messages to one unreachable group would otherwise occupy all tasks.
-        found.retain(|(task, _)| !matches!(task, Task::Deliver { to, .. } if !self.can_deliver_to(*to)));
+        found.retain(|(task, _)| !matches!(task, Task::Deliver { to, .. } if !self.reaches_owner(*to)));
         found
     }
 

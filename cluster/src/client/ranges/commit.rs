@@ -272,7 +272,7 @@ impl MetadataClient {
         replaces: Replaces,
     ) -> Result<Outcome> {
         // A range that has lost its majority would leave the source of a rename locked.
-        if !self.inner.proposer.reaches_owner(target.owner) {
+        if !self.reaches_owner(target.owner) {
             return Err(Error::new(ErrorKind::Unavailable, "the key range of the name has no majority"));
         }
         // A delivery may use the space that is reserved for deletes, and these two bring payloads and parts along.

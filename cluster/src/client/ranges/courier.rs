@@ -85,11 +85,6 @@ impl MetadataClient {
         }
     }
 
-    /// Returns whether a majority of the receiver's group is reachable.
-    pub(crate) fn can_deliver_to(&self, to: OwnerKey) -> bool {
-        self.inner.proposer.reaches_owner(to)
-    }
-
     /// Makes the sender continue after the last number that the receiver has seen, which would skip lower ones.
     pub(super) async fn skip_lost_numbers(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
         let through = self.read(Route::Owner(to), move |view| query::link(view, to, from)).await?.received;

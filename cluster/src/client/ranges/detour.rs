@@ -58,7 +58,7 @@ impl MetadataClient {
         let mut probes = Vec::new();
         for (home, map) in &maps {
             for range in map.candidates(&read.name).map(|id| home.sibling(id)) {
-                if self.group_of(range.owner) != failed_group && self.inner.proposer.reaches_owner(range.owner) {
+                if self.group_of(range.owner) != failed_group && self.reaches_owner(range.owner) {
                     probes.push(async move {
                         let addressee = Addressee::Routed { home: *home, route: RangeRoute::unconfirmed(range.bucket) };
                         let Ok(Reply { probe: Probe::Found(answer), bounds }) = self.probe(read, addressee).await

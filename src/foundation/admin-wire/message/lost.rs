@@ -17,8 +17,8 @@ pub struct LostPage {
     pub next: Option<String>,
 }
 
-/// An object, a file or a key range that cannot be read.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+/// An object, a file or a key range that cannot be read. A key range may be listed twice.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LostItem {
     /// The name of the owner.
     pub user: String,
@@ -33,7 +33,7 @@ pub struct LostItem {
     /// The key before which a key range ends, or null if it has no end or the item is no key range.
     #[schema(required)]
     pub to: Option<String>,
-    /// The size, which is 0 for a key range because its records are lost.
+    /// The size, which is 0 for a key range because its records cannot be read.
     pub bytes: u64,
 }
 

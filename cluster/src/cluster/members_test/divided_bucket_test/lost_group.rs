@@ -1,9 +1,12 @@
-//! A group whose disks are all lost and drained holds up neither a reconciliation nor the list of buckets.
+//! A group whose disks are all lost and drained holds up neither a reconciliation, nor the lists of buckets and of losses,
+//! nor the settings of other ranges.
 
 use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, three_nodes};
 use crate::client::bucket_steps::NewBucket;
 use crate::client::user_keys::ListBuckets;
-use crate::id::{GroupId, NodeId, TokenId, UserId};
+use crate::id::{BlobId, GroupId, NodeId, TokenId, UserId};
+use crate::losses::{Losses, LostKind};
+use crate::metadata::bucket::{BucketSetting, Versioning};
 use crate::metadata::bucket_range::recovery::loans::LoanCount;
 use crate::metadata::bucket_range::recovery::{RecoveryChange, Repair};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
@@ -11,7 +14,9 @@ use crate::metadata::command::{Change, GroupChange};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::{GroupRecord, NewNode, NodeState, NodeUpdate};
 use crate::metadata::object::ReferenceRecord;
+use crate::metadata::object::command::NewContent;
 use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::testing::{create_user, new_node, until};
 
@@ -144,5 +149,41 @@ async fn buckets_are_listed_without_a_group_that_holds_only_a_range() {
     let names: Vec<String> = buckets.into_iter().map(|(record, ())| record.name).collect();
     assert_eq!(names, [NAME, "later"]);
     drop((bucket, metadata));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_losses_names_a_range_without_a_majority_and_goes_on() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.set(BucketSetting::Versioning(Versioning::Enabled)).await;
+    bucket.split("t").await;
+    let lost_range = bucket.split("m").await;
+    for key in ["a", "n", "z"] {
+        let range = bucket.find(key).await.space();
+        // No disk has ever had this blob.
+        let content = NewContent::in_volume(BlobId::new(range.owner, 1, 0).without_volume(), 100, 10);
+        assert_written(&bucket.commit_put(range, key, content).await);
+    }
+    assert_written(&bucket.copy("n", "y").await);
+    bucket.put("z", &SMALL).await;
+    let lost_group = split_group(&nodes, lost_range.owner).await;
+    strand_on_drained_disks(&mut nodes, lost_group).await;
+
+    let losses = Losses::new(bucket.cluster.metadata(), bucket.cluster.data());
+    let mut listed = Vec::new();
+    let mut from = Some(Vec::new());
+    while from.is_some() {
+        let (lost, next) = losses.page(UserId::ROOT, from).await.unwrap();
+        listed.extend(lost.into_iter().map(|item| match item.kind {
+            LostKind::KeyRange { to } => format!("{} to {}", item.name, to.unwrap()),
+            LostKind::OlderVersion(_) => format!("older {}", item.name),
+            _ => item.name,
+        }));
+        from = next;
+    }
+    assert_eq!(listed, ["a", "m to t", "y", "m to t", "older z"]);
+    drop((bucket, losses));
     nodes.stop_all().await;
 }
