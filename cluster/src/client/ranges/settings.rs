@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 
 use crate::client::ranges::{RANGES_AT_ONCE, unexpected};
 use crate::client::{MetadataClient, Route};
@@ -41,16 +42,35 @@ impl MetadataClient {
             if ids.is_empty() {
                 break;
             }
-            let mut commits = Vec::new();
-            for bucket in ids {
-                let adopt = RangeChange::AdoptSettings { bucket, settings: settings.clone() };
-                commits.push(self.commit_range(home.sibling(bucket).owner, adopt));
-            }
-            let outcomes: Vec<Outcome> = stream::iter(commits).buffered(RANGES_AT_ONCE).try_collect().await?;
-            if let Some(refused) = outcomes.iter().find(|outcome| **outcome != Outcome::Done) {
-                return Err(unexpected(refused));
-            }
+            self.send_settings(ids.into_iter().map(|id| home.sibling(id)).collect(), &settings).await?;
         }
         self.commit_range(home.owner, RangeChange::ConfirmSettings { home: home.bucket, version }).await.map(drop)
+    }
+
+    /// A range that fails does not keep the settings from the others, where they may close a public bucket. A failure may
+    /// take seconds, so the further ranges of its group are skipped.
+    async fn send_settings(&self, ranges: Vec<BucketSpace>, settings: &SettingsCopy) -> Result<()> {
+        let mut waiting = ranges.into_iter();
+        let mut running = FuturesUnordered::new();
+        let mut failed_groups = BTreeSet::new();
+        let mut result = Ok(());
+        loop {
+            if running.len() < RANGES_AT_ONCE
+                && let Some(range) = waiting.find(|range| !failed_groups.contains(&self.group_of(range.owner)))
+            {
+                let adopt = RangeChange::AdoptSettings { bucket: range.bucket, settings: settings.clone() };
+                running.push(async move { (range, self.commit_range(range.owner, adopt).await) });
+                continue;
+            }
+            match running.next().await {
+                None => return result,
+                Some((_, Ok(Outcome::Done))) => {}
+                Some((_, Ok(refused))) => result = result.and(Err(unexpected(&refused))),
+                Some((range, Err(error))) => {
+                    failed_groups.insert(self.group_of(range.owner));
+                    result = result.and(Err(error));
+                }
+            }
+        }
     }
 }

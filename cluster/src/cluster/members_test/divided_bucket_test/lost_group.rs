@@ -4,6 +4,7 @@
 use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, three_nodes};
 use crate::client::bucket_steps::NewBucket;
 use crate::client::user_keys::ListBuckets;
+use crate::error::ErrorKind;
 use crate::id::{BlobId, GroupId, NodeId, TokenId, UserId};
 use crate::losses::{Losses, LostKind};
 use crate::metadata::bucket::{BucketSetting, Versioning};
@@ -185,5 +186,29 @@ async fn the_list_of_losses_names_a_range_without_a_majority_and_goes_on() {
     }
     assert_eq!(listed, ["a", "m to t", "y", "m to t", "older z"]);
     drop((bucket, losses));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_reach_all_other_ranges_although_the_first_has_no_majority() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let mut others = Vec::new();
+    for number in (11..30).rev() {
+        others.push(bucket.split(&number.to_string()).await);
+    }
+    let lost_group = split_group(&nodes, bucket.split("10").await.owner).await;
+    strand_on_drained_disks(&mut nodes, lost_group).await;
+
+    let metadata = bucket.cluster.metadata();
+    let setting = BucketSetting::Versioning(Versioning::Enabled);
+    let change = OwnerChange::SetBucketSetting { bucket: bucket.home.bucket, setting };
+    let changed = metadata.commit(Change::Owner { owner: bucket.home.owner, change }).await;
+    assert_eq!(changed.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
+    for range in others {
+        assert_eq!(metadata.bucket_record(range).await.unwrap().unwrap().versioning, Versioning::Enabled);
+    }
+    drop((bucket, metadata));
     nodes.stop_all().await;
 }
