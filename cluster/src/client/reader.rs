@@ -16,7 +16,7 @@ use crate::client::proposer::Attempts;
 use crate::client::read_index_calls::ReadIndexCalls;
 use crate::client::remote_view::RemoteView;
 use crate::client::routing::Routing;
-use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
+use crate::client::wire::{HasVoteAnswer, HasVoteRequest, ReadIndexAnswer, ReadIndexRequest};
 use crate::client::{MetadataClient, Route, SystemReplica};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, OwnerKey};
@@ -369,6 +369,20 @@ impl Reader {
             Error::caused_by(ErrorKind::Unavailable, format!("ask disk {} for a read index", leader.0), error)
         })?;
         Ok(ReadIndexAnswer::from_bytes(&answer)?.index)
+    }
+
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.routing.is_up(node)
+    }
+
+    /// Asks a node whether it is a voter of the group.
+    pub async fn has_vote(&self, node: NodeId, group: GroupId) -> Result<bool> {
+        if node == self.routing.node {
+            return self.routing.has_vote(group).await;
+        }
+        let request = vec![HasVoteRequest { group }.to_bytes()];
+        let answer = self.routing.peers.call(node, Method::HAS_VOTE, request, ATTEMPT_TIME_MAX).await?;
+        Ok(HasVoteAnswer::from_bytes(&answer)?.has_vote)
     }
 }
 

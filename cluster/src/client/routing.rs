@@ -149,6 +149,14 @@ impl Routing {
         voters.is_empty() || voters.iter().any(|voter| self.is_up(*voter))
     }
 
+    /// Returns whether this node is a voter of the group, by its own log or state, whatever the placement says.
+    pub async fn has_vote(&self, group: GroupId) -> Result<bool> {
+        if self.groups.find(group).is_some_and(|replica| replica.status().voters.contains(&self.node)) {
+            return Ok(true);
+        }
+        Ok(self.groups.voters_on_disk(group).await?.is_some_and(|voters| voters.contains(&self.node)))
+    }
+
     /// Fails once this node is stopping. A call that went on would delay the stop, and keep the disk from being opened
     /// again.
     pub fn check_running(&self) -> Result<()> {
@@ -163,7 +171,7 @@ impl Routing {
         self.placement.current().voters(group) == [self.node]
     }
 
-    fn is_up(&self, node: NodeId) -> bool {
+    pub fn is_up(&self, node: NodeId) -> bool {
         node == self.node || self.peers.is_up(node)
     }
 

@@ -36,6 +36,19 @@ pub struct ReadIndexAnswer {
     pub index: u64,
 }
 
+/// The request of `HAS_VOTE`.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("has vote request")]
+pub struct HasVoteRequest {
+    pub group: GroupId,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("has vote answer")]
+pub struct HasVoteAnswer {
+    pub has_vote: bool,
+}
+
 /// The request of `VIEW_OPEN`.
 #[derive(Clone, Debug, PartialEq, Record)]
 #[record("open view request", version = 2)]
@@ -142,6 +155,8 @@ mod tests {
             bytes_of(ScanRequest { view, from: b"a".to_vec(), to: b"b".to_vec(), reverse: true, pairs_max: 16 }),
             bytes_of(ScanAnswer { pairs: vec![pair], more: true }),
             bytes_of(CloseViewRequest { view }),
+            bytes_of(HasVoteRequest { group }),
+            bytes_of(HasVoteAnswer { has_vote: true }),
         ];
         expect![[r#"
             propose request 0103
@@ -156,6 +171,8 @@ mod tests {
             scan request 0107016101620110
             scan answer 0101016b017601
             close view request 0107
+            has vote request 0103
+            has vote answer 0101
         "#]]
         .assert_eq(&all.concat());
     }

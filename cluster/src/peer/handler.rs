@@ -177,6 +177,7 @@ methods! {
     SYSTEM_LEARNER = 75 Control,
     PROPOSE = 32 Control,
     READ_INDEX = 33 Control,
+    HAS_VOTE = 156 Control,
     VIEW_OPEN = 40 Bulk,
     VIEW_GET = 41 Bulk,
     VIEW_SCAN = 42 Bulk,

@@ -11,7 +11,7 @@ use crate::blocking;
 use crate::client::ranges::{RANGES_AT_ONCE, unexpected};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, GroupId, NodeId, OwnerKey, UserId};
+use crate::id::{BucketId, GroupId, OwnerKey, UserId};
 use crate::metadata::bucket::{self, BucketRecord, Versioning};
 use crate::metadata::bucket_range::map::MapChange;
 use crate::metadata::bucket_range::message::LinkRecord;
@@ -21,7 +21,7 @@ use crate::metadata::bucket_range::recovery::{RecoveryChange, RecoveryState, Rep
 use crate::metadata::bucket_range::{BucketRange, RangeChange, SettingsCopy, query};
 use crate::metadata::command::{Change, GroupChange};
 use crate::metadata::key::BucketSpace;
-use crate::metadata::membership::{NodeState, RangeRecord};
+use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
@@ -30,8 +30,6 @@ use crate::metadata::view::MetadataView;
 const PAGE_REFERENCES: usize = 512;
 /// How often the ranges of a bucket are repaired in one round, beyond twice their number. The next round continues.
 const EXTRA_PASSES_MAX: usize = 8;
-
-const ALL_KEYS: RangeRecord = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
 
 pub(crate) fn reconciling_error() -> Error {
     Error::new(ErrorKind::Unavailable, "the key ranges are being reconciled after a recovery: try again later")
@@ -56,6 +54,7 @@ impl MetadataClient {
     /// Fails while any group waits for the reconciliation, or takes part in it. A search may then miss versions and blobs,
     /// so it cannot prove that something is unused.
     pub async fn check_reconciled(&self) -> Result<()> {
+        self.confirm_given_up().await?;
         for group in self.remaining_groups().into_iter().chain([GroupId::SYSTEM]) {
             if self.recovery_state(group).await?.is_reconciling() {
                 return Err(reconciling_error());
@@ -83,6 +82,7 @@ impl MetadataClient {
     pub(crate) async fn reconcile(&self) -> Result<()> {
         let groups = self.remaining_groups();
         let round = self.prepare_round().await?;
+        self.confirm_given_up().await?;
         self.change_recovery(&[GroupId::SYSTEM], RecoveryChange::Begin { round }).await?;
         self.change_recovery(&groups, RecoveryChange::Begin { round }).await?;
         let users = self.find_ranged_users(round).await?;
@@ -103,6 +103,7 @@ impl MetadataClient {
         for &(user, has_all_keys) in &users {
             self.recount_loans(round, user, has_all_keys).await?;
         }
+        self.confirm_given_up().await?;
         let end = RecoveryChange::Advance { round, stage: Stage::Done };
         self.change_recovery(&self.remaining_groups(), end).await?;
         self.change_recovery(&[GroupId::SYSTEM], end).await
@@ -140,36 +141,6 @@ impl MetadataClient {
             }
         }
         Err(error)
-    }
-
-    /// Returns whether all voters of a key's group are down, and the operator has drained or removed them. A lost
-    /// majority is not enough, because one voter can recover the group, with the blobs that it has borrowed.
-    fn is_given_up(&self, key: OwnerKey) -> bool {
-        let placement = self.inner.proposer.placement();
-        let is_leaving =
-            |voter: &NodeId| placement.nodes.get(voter).is_some_and(|node| node.state != NodeState::Active);
-        let group = placement.group_of(key);
-        !self.inner.proposer.reaches_any_voter(group) && placement.voters(group).iter().all(is_leaving)
-    }
-
-    fn remaining_parts(&self) -> Vec<RangeRecord> {
-        self.parts(ALL_KEYS).into_iter().filter(|part| !self.is_given_up(part.first)).collect()
-    }
-
-    /// Returns the keys of a user that have any record, except those of groups that are given up.
-    async fn remaining_keys(&self, user: UserId) -> Result<Vec<OwnerKey>> {
-        let mut keys = Vec::new();
-        for part in self.parts(self.keys_of(user).await?) {
-            if !self.is_given_up(part.first) {
-                keys.extend(self.read_parts(part, spread::keys_in).await?);
-            }
-        }
-        Ok(keys)
-    }
-
-    fn remaining_groups(&self) -> Vec<GroupId> {
-        let groups: BTreeSet<GroupId> = self.remaining_parts().iter().map(|part| self.group_of(part.first)).collect();
-        groups.into_iter().collect()
     }
 
     async fn change_recovery(&self, groups: &[GroupId], change: RecoveryChange) -> Result<()> {

@@ -45,8 +45,7 @@ async fn bucket_of_other_user(nodes: &Nodes, avoided: GroupId) -> TestBucket {
     TestBucket { cluster, home: BucketSpace::for_user(user, bucket) }
 }
 
-/// Records `LOST_DISKS` as the voters of a group, which makes the other nodes delete their replicas, and drains them.
-async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
+async fn admit_lost_disks(nodes: &Nodes) {
     for node in LOST_DISKS {
         let token = TokenId([node.0 as u8; 16]);
         let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
@@ -54,6 +53,22 @@ async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
         let admit = SystemChange::AdmitNode { token, node: NewNode { weight: 0, ..new_node(node) } };
         assert_eq!(commit_system(nodes, admit).await, Outcome::NodeAdmitted { node });
     }
+}
+
+async fn drain_lost_disks(nodes: &Nodes) {
+    for node in LOST_DISKS {
+        let update = NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() };
+        assert_eq!(commit_system(nodes, SystemChange::UpdateNode { node, update }).await, Outcome::Done);
+    }
+    let is_drained = |node: &NodeId| {
+        nodes.on(FIRST).placement().nodes.get(node).is_some_and(|record| record.state == NodeState::Draining)
+    };
+    nodes.wait("the first node knows of the drains", || LOST_DISKS.iter().all(is_drained)).await;
+}
+
+/// Records `LOST_DISKS` as the voters of a group, which makes the other nodes delete their replicas, and drains them.
+async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
+    admit_lost_disks(nodes).await;
     nodes.run(LOST_DISKS[0]).await;
     let nodes = &*nodes;
     until("the replicas are deleted", async || {
@@ -66,14 +81,7 @@ async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
         ALL.iter().all(|node| nodes.on(*node).groups().find(group).is_none())
     })
     .await;
-    for node in LOST_DISKS {
-        let update = NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() };
-        assert_eq!(commit_system(nodes, SystemChange::UpdateNode { node, update }).await, Outcome::Done);
-    }
-    let is_drained = |node: &NodeId| {
-        nodes.on(FIRST).placement().nodes.get(node).is_some_and(|record| record.state == NodeState::Draining)
-    };
-    nodes.wait("the first node knows of the drains", || LOST_DISKS.iter().all(is_drained)).await;
+    drain_lost_disks(nodes).await;
     assert_eq!(nodes.on(FIRST).placement().voters(group), LOST_DISKS);
 }
 
@@ -208,6 +216,31 @@ async fn settings_reach_all_other_ranges_although_the_first_has_no_majority() {
     assert_eq!(changed.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
     for range in others {
         assert_eq!(metadata.bucket_record(range).await.unwrap().unwrap().versioning, Versioning::Enabled);
+    }
+    drop((bucket, metadata));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_has_left_its_drained_disks_unrecorded_is_not_given_up() {
+    let nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let group = split_group(&nodes, bucket.split("m").await.owner).await;
+    // Its leader would record the move.
+    for node in ALL {
+        nodes.on(node).groups().find(group).unwrap().stop().await;
+    }
+    admit_lost_disks(&nodes).await;
+    let expected_step = nodes.on(FIRST).placement().groups.get(&group).unwrap().step;
+    let record = GroupRecord { voters: LOST_DISKS.to_vec(), ..GroupRecord::settled(group, ALL.to_vec()) };
+    assert_eq!(commit_system(&nodes, SystemChange::SetGroup { record, expected_step }).await, Outcome::Done);
+    drain_lost_disks(&nodes).await;
+
+    let metadata = bucket.cluster.metadata();
+    for refused in [metadata.check_reconciled().await, metadata.reconcile().await] {
+        let error = refused.unwrap_err().to_string();
+        assert!(error.contains("may have moved to disk"), "{error}");
     }
     drop((bucket, metadata));
     nodes.stop_all().await;
