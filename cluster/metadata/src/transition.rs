@@ -178,7 +178,7 @@ pub enum MoveStep {
     /// Ends a restore that has expired. The version goes back to `verified` if that is still its archived content.
     #[tag(5)]
     ExpireRestore { key: String, version: VersionId, verified: Option<Content> },
-    /// Gives up a restored copy that is damaged. The version reads its archived content again, and stays queued.
+    /// Gives up a restored copy that is damaged. The version reads its archived content again, and gets a new ticket.
     #[tag(6)]
     RevertToArchived { queued: QueuedVersion },
 }

@@ -297,6 +297,9 @@ fn revert_to_archived(bucket: &mut BucketDraft<'_, '_>, queued: &QueuedVersion) 
     references::add_reference(bucket.draft, owner, &archived)?;
     references::release(bucket.draft, owner, &object.content, object.bytes)?;
     object.content = archived;
+    // Another machine may be about to finish the move of the content that was given up.
+    let goal = record.goal();
+    bucket.queue_move(&queued.key, &mut record, goal);
     bucket.replace_in_place(&queued.key, &record)?;
     Ok(Outcome::Done)
 }

@@ -429,8 +429,11 @@ fn a_damaged_restored_copy_is_made_again_from_the_archived_one() {
     store.settle();
     let damaged = store.pieces("k");
     store.restore("k", None);
-    assert_eq!(store.step(MoveStep::RevertToArchived { queued: store.queued("k") }), Outcome::Done);
+    let queued = store.queued("k");
+    assert_eq!(store.step(MoveStep::RevertToArchived { queued: queued.clone() }), Outcome::Done);
     assert_eq!(store.pieces("k"), archived);
+    store.step(MoveStep::FinishMoves { versions: vec![FinishedMove { queued, keeps_archived: false, tier: None }] });
+    assert!(store.latest("k").is_queued(), "a mover that saw the damaged copy has finished the move");
     store.settle();
     assert!(store.all_lie_in("k", STANDARD) && store.pieces("k") != damaged);
 }
