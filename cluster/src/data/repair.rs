@@ -265,7 +265,7 @@ impl RepairerParts {
     }
 
     /// Returns the jobs whose blobs are referenced. The others are retried later, because their commit may still be in
-    /// flight.
+    /// flight. A single chunk is also repaired if its group does not answer.
     async fn referenced_in_volumes(&self, needed: Vec<NeededRepair>) -> Vec<NeededRepair> {
         let blobs = needed.iter().map(|needed| needed.job.repair.blob());
         let mut unreferenced_blobs = BTreeSet::new();
@@ -274,7 +274,7 @@ impl RepairerParts {
             match self.references.unreferenced(group, blobs.clone()).await {
                 Ok(unreferenced) => unreferenced_blobs.extend(unreferenced),
                 Err(error) => {
-                    tracing::debug!(group = group.0, %error, "cannot repair blobs before their references are known");
+                    tracing::debug!(group = group.0, %error, "cannot tell whether blobs to repair are referenced");
                     unknown.extend(blobs);
                 }
             }
@@ -284,7 +284,10 @@ impl RepairerParts {
             match needed.job.repair.blob() {
                 // The job for a body that is never committed ends here, after its last retry.
                 blob if unreferenced_blobs.contains(&blob) => self.queue.requeue_unreferenced(needed.job),
-                blob if unknown.contains(&blob) => _ = self.queue.requeue(needed.job),
+                // The repair of a whole blob would close it for a writer that may still be sending.
+                blob if unknown.contains(&blob) && matches!(needed.job.repair, Repair::Blob(_)) => {
+                    _ = self.queue.requeue(needed.job);
+                }
                 _ => referenced.push(needed),
             }
         }

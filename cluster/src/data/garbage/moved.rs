@@ -122,16 +122,13 @@ impl Sweeper {
         self.blobs_placed_elsewhere(map, self.complete_on_new_disks(map, moved).await?).await
     }
 
-    /// Returns the blobs that are referenced, and complete on all their new disks. A new disk that lacks a blob is
+    /// Returns the blobs that may be referenced, and are complete on all their new disks. A new disk that lacks a blob is
     /// notified: an upload that began before the move may have ended on the old disks only, or the volume was rebuilt
     /// from a copy without it.
     pub(super) async fn complete_on_new_disks(&self, map: &ReplicaMap, moved: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let mut referenced: BTreeSet<BlobId> = moved.iter().copied().collect();
-        for (group, blobs) in self.parts.references.by_group(moved) {
-            let unreferenced = self.parts.references.unreferenced(group, blobs).await?;
-            referenced.retain(|blob| !unreferenced.contains(blob));
-        }
-        let blobs: Vec<BlobId> = referenced.into_iter().collect();
+        let all: BTreeSet<BlobId> = moved.iter().copied().collect();
+        let unreferenced = self.parts.references.known_unreferenced(moved).await;
+        let blobs: Vec<BlobId> = all.difference(&unreferenced).copied().collect();
         let local_bytes = self.parts.holdings.stored_on(self.parts.node, &blobs).await?;
         let mut expected_by_node: BTreeMap<NodeId, Vec<(BlobId, BlobId, u64)>> = BTreeMap::new();
         for (blob, bytes) in blobs.into_iter().zip(local_bytes) {

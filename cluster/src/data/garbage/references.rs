@@ -70,6 +70,19 @@ impl BlobReferences {
         Ok(unreferenced)
     }
 
+    /// Like `all_unreferenced`, but the blobs of a group that does not answer count as referenced. Such a group may be lost
+    /// for good, and must not keep other data from being repaired or moved. Key ranges may also have borrowed its blobs.
+    pub async fn known_unreferenced(&self, blobs: Vec<BlobId>) -> BTreeSet<BlobId> {
+        let mut unreferenced = BTreeSet::new();
+        for (group, blobs) in self.by_group(blobs) {
+            match self.unreferenced(group, blobs).await {
+                Ok(of_group) => unreferenced.extend(of_group),
+                Err(error) => tracing::debug!(group = group.0, %error, "the blobs of a group count as referenced"),
+            }
+        }
+        unreferenced
+    }
+
     /// Returns those of a group's blobs that nothing references. An error means that it cannot be known at the moment.
     pub async fn unreferenced(&self, group: GroupId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let set = self.replicas.borrow().set_for_group(group)?;

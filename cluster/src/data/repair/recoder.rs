@@ -190,7 +190,7 @@ impl Recoder {
             // An aborted upload may have left too few shards.
             let is_final = |error: &Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
             let unreadable = errors.iter().filter(|(_, error)| is_final(error)).map(|(missing, _)| missing.blob);
-            let unreferenced = self.references.all_unreferenced(unreadable.collect()).await?;
+            let unreferenced = self.references.known_unreferenced(unreadable.collect()).await;
             for (Missing { volume, blob, .. }, error) in errors {
                 if !unreferenced.contains(&blob) {
                     tracing::debug!(?blob, %error, "cannot recode a blob yet");
@@ -229,7 +229,7 @@ impl Recoder {
         }
         missing.retain(|missing| !missing.chunks.is_empty());
         let closed = missing.iter().filter(|missing| !missing.is_open).map(|missing| missing.blob);
-        let mut unreferenced = self.references.all_unreferenced(closed.collect()).await?;
+        let mut unreferenced = self.references.known_unreferenced(closed.collect()).await;
         if !unreferenced.is_empty() {
             // Keep blobs that are being read, because a download of a deleted object continues with the new shards.
             let used = self.readers.in_use(map.nodes(), &Vec::from_iter(unreferenced.iter().copied())).await;

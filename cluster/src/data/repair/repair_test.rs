@@ -8,7 +8,7 @@ use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use crate::data::blob_changes::BlobLayout;
-use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
+use crate::data::testing::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNodes, body, layout_of};
 use crate::error::ErrorKind;
 use crate::id::{BlobId, NodeId};
 use crate::testing::until;
@@ -234,6 +234,27 @@ async fn what_scrub_finds_is_repaired() {
     node.repair().await;
     assert_eq!(node.stored(layout.blob).await, body);
     assert_eq!(node.engine.chunk_store().damaged(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunks_are_repaired_and_fetched_although_their_group_does_not_answer() {
+    let nodes = TestNodes::start(3, 3).await;
+    let (layout, body) = stored_on_two(&nodes).await;
+    nodes.all().for_each(|node| node.replica.cut_off.store(true, Ordering::Relaxed));
+    let damaged = nodes.node(2);
+    let piece = &body[..100];
+    damaged.damage(piece, |file, at| {
+        std::os::unix::fs::FileExt::write_all_at(file, &[!piece[0]], at).expect("writes");
+    });
+    assert!(damaged.engine.chunk_store().read(layout.blob.chunk(0), 0..10).await.is_err(), "found");
+    damaged.data.repairer().add_damaged();
+    damaged.repair().await;
+    assert_eq!(damaged.stored(layout.blob).await, body);
+
+    // A younger blob is fetched without asking its group.
+    nodes.pass_time(2 * GRACE);
+    nodes.node(3).data.volume_sync().compare_all_volumes().await;
+    assert_eq!(nodes.node(3).stored(layout.blob).await, body);
 }
 
 #[tokio::test(start_paused = true)]

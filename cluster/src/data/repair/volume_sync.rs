@@ -320,7 +320,7 @@ impl VolumeSync {
         let mut missing = self.missing(&map, listed).await?;
         // An unreferenced blob would be fetched again after each sweep, until every holder has been swept.
         let closed = missing.iter().filter(|(_, is_open, _)| !is_open).map(|(blob, ..)| *blob);
-        let unreferenced = self.parts.references.all_unreferenced(closed.collect()).await?;
+        let unreferenced = self.parts.references.known_unreferenced(closed.collect()).await;
         missing.retain(|(blob, ..)| !unreferenced.contains(blob));
         let fetch = async |(blob, _, chunks): (BlobId, bool, Vec<StoredChunk>)| {
             if stop.is_cancelled() {
@@ -337,7 +337,7 @@ impl VolumeSync {
         let fetched: Vec<_> = stream::iter(missing).map(fetch).buffer_unordered(FETCHES_MAX).collect().await;
         let mut failed: Vec<(BlobId, ErrorKind)> = fetched.into_iter().flatten().collect();
         let unreferenced =
-            self.parts.references.all_unreferenced(failed.iter().map(|(blob, _)| *blob).collect()).await?;
+            self.parts.references.known_unreferenced(failed.iter().map(|(blob, _)| *blob).collect()).await;
         failed.retain(|(blob, kind)| !unreferenced.contains(blob) || !self.is_aborted_upload(*blob, *kind));
         Ok(failed.into_iter().filter_map(|(blob, _)| map.volume_of(blob)).collect())
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -181,6 +182,21 @@ async fn a_body_that_cannot_be_read_holds_the_recoding_up_only_if_a_record_refer
         }
         assert_eq!(recode(&nodes, &sealed(&record, 3, numbers(1..=5))).await, !is_referenced);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_is_recoded_although_its_group_does_not_answer() {
+    let nodes = TestNodes::start(5, 5).await;
+    let record = VolumeRecord::settled(VolumeId(1), numbers(1..=3), 2);
+    nodes.set_volume(&record);
+    let content = nodes.node(1).put(&body(CHUNK, 1)).await.expect("is stored");
+    // A younger blob is recoded without asking its group.
+    nodes.pass_time(2 * GRACE);
+    nodes.all().for_each(|node| node.replica.cut_off.store(true, Ordering::Relaxed));
+    let record = sealed(&record, 3, numbers(1..=5));
+    assert!(recode(&nodes, &record).await);
+    switch(&nodes, &record);
+    assert_eq!(nodes.node(4).read(&content, 0..CHUNK as u64).await.expect("reads"), body(CHUNK, 1));
 }
 
 #[tokio::test(start_paused = true)]
