@@ -1,5 +1,6 @@
 //! An imported version has the same id and the same headers in all regions.
 
+use onggi_cluster::testing::until;
 use onggi_metadata::id::VersionId;
 use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::import::{Origin, OriginId};
@@ -31,6 +32,40 @@ async fn an_alias_follows_its_version() {
     let comparison = RegionComparison::new(here.cluster.metadata(), Arc::new(NoRegions));
     let page = comparison.page(&compared, None).await.expect("compares");
     assert_eq!(page.aliases[&page.missing[0]], alias);
+    here.stop().await;
+    there_region.stop().await;
+}
+
+/// Answers calls with aliases as a destination does that is unavailable.
+struct RefusesAliases(Arc<Wire>);
+
+impl RegionLink for RefusesAliases {
+    fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
+        let has_alias = call.method == RegionMethod::PutVersions
+            && matches!(PutVersions::from_bytes(&call.head).expect("reads").versions[..], [SentVersion::Alias { .. }]);
+        if has_alias {
+            return Box::pin(std::future::ready(Err(Error::new(ErrorKind::Unavailable, "busy"))));
+        }
+        self.0.call(region, call)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_alias_that_meets_a_busy_destination_waits_instead_of_failing() {
+    let here = Region::new().await;
+    let there_region = Region::new().await;
+    let metadata = here.cluster.metadata();
+    until("the level is raised", async || metadata.level() >= Level(3)).await;
+    here.replicate(remote_destination(), Arc::new(RefusesAliases(Wire::to(&there_region, false)))).await;
+    let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(VersionAlias([1; 16])) };
+    here.change(OwnerChange::ImportMarker { bucket: BUCKET, key: "k".to_owned(), origin }).await;
+    until("the destination counts as refusing", async || {
+        let space = BucketSpace::new(owner(), BUCKET);
+        let read = metadata.read(Route::Owner(owner()), move |view| replication::query::outbox_counts(view, space));
+        read.await.expect("reads").into_iter().any(|(_, counts)| counts.refusal == "busy")
+    })
+    .await;
+    drop(metadata);
     here.stop().await;
     there_region.stop().await;
 }

@@ -87,6 +87,10 @@ fn is_refused(results: &[(u64, DeliveryResult)]) -> bool {
     results.iter().any(|(_, result)| matches!(result, DeliveryResult::Refused(_)))
 }
 
+fn is_temporary(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown | ErrorKind::Overloaded | ErrorKind::Full)
+}
+
 impl Delivery<'_> {
     /// Delivers the versions, and returns their results by the clocks of their rows. Versions without a result were not
     /// tried, or their result is unknown, and they stay in the outbox.
@@ -142,6 +146,11 @@ impl Delivery<'_> {
         let put = PutVersions { target: self.target(), versions };
         let failures = match self.call::<VersionsPut>(RegionMethod::PutVersions, put.to_bytes()).await {
             Ok(answer) => answer.failures,
+            // Ten failures would make dead letters of versions that only wait for their destination.
+            Err(error) if is_temporary(&error) => {
+                waiting.into_iter().for_each(|result| *result = DeliveryResult::Refused(error.to_string()));
+                return;
+            }
             Err(error) => vec![Some(error.to_string()); waiting.len()],
         };
         for (result, failure) in waiting.into_iter().zip(failures) {
