@@ -223,11 +223,12 @@ async fn a_restore_finishes_a_name_that_was_moving_in_several_parcels() {
     let small = Bytes::from_static(b"small");
     let other_version = put_inline(&cluster, upper, "z", &small).await;
 
-    // The map lacks this merge, so the job of key ranges does not continue it. One parcel arrives, and one is sent.
+    // The map lacks this merge, so the job of key ranges does not continue it. The first parcel has the unused
+    // names before `n`. Then one parcel of `n` arrives, and one is sent.
     let epoch = metadata.range_map(home).await.unwrap().unwrap().epoch + 1;
     let range_move = RangeMove { epoch, source: upper.bucket, target: home.bucket, edge: Edge::Lower, goal: Goal::All };
     let step = RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST };
-    for _ in 0..2 {
+    for _ in 0..3 {
         metadata.deliver_messages(upper.owner, home.owner).await.unwrap();
         let stepped = metadata.commit_range(upper.owner, step.clone()).await.unwrap();
         assert_eq!(stepped, Outcome::MoveStepped { more: true });

@@ -237,11 +237,31 @@ fn pack_edge(
                 return Ok(Some(packed));
             }
             if count == 1 && partial::can_move(bucket, &names)? {
-                return pack_partial(bucket, names, &[], limit).map(Some);
+                return begin_large_name(bucket, &names, &candidates[0], *edge, limit).map(Some);
             }
         }
         takes_window = false;
         count /= 2;
+    }
+}
+
+/// Packs the first rows of `name`, which is the only one with rows among `names`. The unused names between it and the edge
+/// go first, in a parcel without rows, because they would otherwise be unavailable for as long as the name.
+fn begin_large_name(
+    bucket: &mut BucketDraft<'_, '_>,
+    names: &NameRange,
+    name: &str,
+    edge: Edge,
+    limit: Size,
+) -> Decision<Packed> {
+    let after = format!("{name}\0");
+    let unused = match edge {
+        Edge::Lower => names.split_at(name).0,
+        Edge::Upper => names.split_at(&after).1,
+    };
+    match unused {
+        Some(names) => Ok(Packed { names, rows: Vec::new(), entries: 0, next: None }),
+        None => pack_partial(bucket, NameRange { from: name.to_owned(), to: Some(after) }, &[], limit),
     }
 }
 

@@ -95,7 +95,7 @@ impl MetadataClient {
             } else if stalled < STALLED_MAX {
                 tokio::time::sleep(stalled.clamp(STALLED_PAUSE_MIN, STALLED_PAUSE_MAX)).await;
             } else {
-                tracing::warn!(error = %stall, user = home.user().0, bucket = home.bucket.0, "a split or merge of key ranges ends early");
+                tracing::warn!(error = %stall, user = home.user().0, bucket = home.bucket.0, "a stalled split or merge takes no further names");
                 self.stop_move(home, range_move).await?;
                 is_stopped = true;
             }

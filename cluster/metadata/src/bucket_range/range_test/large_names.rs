@@ -58,7 +58,12 @@ fn add_too_many_events(groups: &mut Groups) {
 
 /// Begins a split at `b`, and stops when the first rows of `m` have arrived.
 fn begin_large_name(groups: &mut Groups) -> RangeMove {
-    let split = groups.begin_move(groups.home.bucket, Edge::Upper, at("b")).unwrap();
+    let home = groups.home;
+    begin_until_partial(groups, home, Edge::Upper, at("b"))
+}
+
+fn begin_until_partial(groups: &mut Groups, source: BucketSpace, edge: Edge, goal: Goal) -> RangeMove {
+    let split = groups.begin_move(source.bucket, edge, goal).unwrap();
     while groups.partial_moves().is_empty() {
         assert_eq!(groups.step(&split), Outcome::MoveStepped { more: true });
         groups.deliver_all();
@@ -79,6 +84,18 @@ fn a_large_name_moves_in_several_parcels() {
 }
 
 #[test]
+fn only_the_large_name_is_unavailable_while_it_moves() {
+    for (edge, boundary) in [(Edge::Upper, "b"), (Edge::Lower, "y")] {
+        let mut groups = with_large_name(20);
+        let home = groups.home;
+        let split = begin_until_partial(&mut groups, home, edge, at(boundary));
+        let target = home.sibling(split.target);
+        let (below, above) = if edge == Edge::Upper { (home, target) } else { (target, home) };
+        assert_eq!(["lz", "m", "m\0"].map(|name| groups.holder(name)), [Some(below), None, Some(above)]);
+    }
+}
+
+#[test]
 fn a_stopped_move_finishes_its_name() {
     let mut groups = with_large_name(20);
     groups.put_inline("c", 10);
@@ -95,9 +112,9 @@ fn a_stopped_move_finishes_its_name() {
 
 #[test]
 fn a_range_with_only_a_partial_name_is_not_retired() {
-    let mut groups = with_large_name(0);
-    (0..20).for_each(|_| groups.put_inline("zz", 128 << 10));
-    let split = begin_large_name(&mut groups);
+    let mut groups = with_large_name(20);
+    let source = groups.split(Edge::Upper, at("m"));
+    let split = begin_until_partial(&mut groups, source, Edge::Lower, at("n"));
     assert_eq!(groups.range(groups.home.sibling(split.target)).unwrap().names, None);
     let (key, retire) = groups.retirement(&split);
     assert_eq!(groups.commit_range(key, retire), BUSY);

@@ -73,7 +73,8 @@ async fn a_name_that_has_begun_to_move_is_finished_so_that_it_can_be_deleted() {
     let bucket = TestBucket::create(&nodes).await;
     let home = bucket.home;
     let metadata = bucket.cluster.metadata();
-    bucket.split("x").await;
+    // With `m` at the very edge, the first parcel has rows of it.
+    bucket.split("m\0").await;
     bucket.set(BucketSetting::Versioning(Versioning::Enabled)).await;
     let body = test_nodes::body(2_000, 1);
     for _ in 0..4 {
