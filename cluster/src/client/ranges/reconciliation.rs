@@ -18,7 +18,7 @@ use crate::metadata::bucket_range::message::LinkRecord;
 use crate::metadata::bucket_range::recovery::bounds::FoundRanges;
 use crate::metadata::bucket_range::recovery::loans::Recount;
 use crate::metadata::bucket_range::recovery::{RecoveryChange, RecoveryState, Repair, Stage};
-use crate::metadata::bucket_range::{BucketRange, RangeChange, SettingsCopy, query};
+use crate::metadata::bucket_range::{BucketRange, NameRange, RangeChange, SettingsCopy, query};
 use crate::metadata::command::{Change, GroupChange};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::RangeRecord;
@@ -273,6 +273,7 @@ impl MetadataClient {
                     format!("the key ranges of bucket {} of user {} still overlap", home.bucket.0, home.user().0);
                 return Err(Error::new(ErrorKind::Unavailable, context));
             }
+            self.report_lost_names(home, found.lost_names()).await?;
             for (bucket, repair) in repairs {
                 self.repair(round, home.sibling(bucket).owner, repair).await?;
             }
@@ -297,6 +298,20 @@ impl MetadataClient {
         let version = found.newest_settings().map_or(0, |(_, version)| version);
         expect_done(self.commit_range(home.owner, RangeChange::OpenBucket { home: home.bucket, version }).await?)?;
         self.share_settings(home).await
+    }
+
+    /// Nothing else shows which objects to restore, because the repair leaves no gap.
+    async fn report_lost_names(&self, home: BucketSpace, lost: Vec<NameRange>) -> Result<()> {
+        for NameRange { from, to } in lost {
+            let bucket = self.bucket_record(home).await?.map(|record| record.name);
+            tracing::error!(
+                bucket,
+                from,
+                before = to,
+                "a recovery has lost all objects with keys in this range: restore them from a backup or another region"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the ranges of a bucket, or `None` if its home is gone. It drops the ranges that have outlived their home.

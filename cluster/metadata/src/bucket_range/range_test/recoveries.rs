@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::client::versions_of;
 use super::groups::Groups;
 use super::rows::Rows;
-use super::{BUSY, at, forward, rename};
+use super::{BUSY, at, forward, names, rename};
 use crate::apply::Applier;
 use crate::bucket::{self, BucketSetting, Versioning};
 use crate::bucket_range::cargo::ReturnedLoan;
@@ -371,4 +371,19 @@ fn a_tier_counts_the_blobs_that_the_recount_of_loans_adds_or_removes() {
         seen.insert(referenced);
     }
     assert_eq!(seen, BTreeSet::from([0, 1]));
+}
+
+#[test]
+fn the_names_that_no_range_holds_are_reported_as_lost() {
+    let lost = |held: &[(&str, Option<&str>)]| {
+        let home = BucketId(1);
+        let range =
+            |&(from, to)| BucketRange { names: Some(names(from, to)), move_epoch: 1, ..BucketRange::whole(home) };
+        let ranges = (1..).map(BucketId).zip(held.iter().map(range)).collect();
+        FoundRanges { home, ranges, map_epoch: 0 }.lost_names()
+    };
+    assert_eq!(lost(&[("", Some("m")), ("m", None)]), []);
+    assert_eq!(lost(&[("", Some("m")), ("t", None)]), [names("m", Some("t"))]);
+    assert_eq!(lost(&[("b", Some("m"))]), [names("", Some("b")), names("m", None)]);
+    assert_eq!(lost(&[("", None), ("b", Some("m"))]), [], "an overlap is repaired first");
 }

@@ -32,6 +32,18 @@ impl FoundRanges {
         repairs
     }
 
+    /// Returns the names that no range holds, if the next repairs give them to their neighbours. Their objects are lost.
+    pub fn lost_names(&self) -> Vec<NameRange> {
+        if !self.end_moves().is_empty() || self.remove_overlap().is_some() {
+            return Vec::new();
+        }
+        let held = self.held();
+        let ends = [Some(String::new())].into_iter().chain(held.iter().map(|(_, names)| names.to.clone()));
+        let next_starts = held.iter().map(|(_, names)| Some(names.from.clone())).chain([None]);
+        let gaps = ends.zip(next_starts).filter(|(end, next_start)| end != next_start);
+        gaps.filter_map(|(end, to)| Some(NameRange { from: end?, to })).collect()
+    }
+
     /// Returns the map of ranges that need no repair.
     pub fn map(&self) -> RangeMapRecord {
         let epoch = self.next_epoch();
