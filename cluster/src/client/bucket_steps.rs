@@ -24,7 +24,7 @@ use onggi_tasks::spawn;
 use onggi_types::layout::SpreadBuckets;
 use tokio_util::sync::CancellationToken;
 
-use crate::client::{MetadataClient, Route};
+use crate::client::{MetadataClient, NeedsUpgrade, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::metadata::acl::Acl;
@@ -117,7 +117,14 @@ impl MetadataClient {
         let Some(record) = self.name_record(&name).await? else {
             return Err(Error::new(ErrorKind::Unavailable, format!("the reservation of {name} was released")));
         };
-        self.finish_creation(&name, &record, &new, false).await
+        match self.finish_creation(&name, &record, &new, false).await {
+            // The janitor finishes the creation, so the error must not say that nothing has happened. Nobody asks for the
+            // creation of a drive, and its first request can simply be repeated.
+            Err(error) if is_temporary(&error) && !name.ends_with(DRIVE_SUFFIX) => {
+                Err(Error::caused_by(ErrorKind::OutcomeUnknown, "the bucket may still be created", error))
+            }
+            created => created,
+        }
     }
 
     /// Runs steps 2 and 3 of a creation. `is_retry` means that step 2 may have been done before.
@@ -385,6 +392,11 @@ impl MetadataClient {
         }
         Ok(())
     }
+}
+
+fn is_temporary(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotLeader | ErrorKind::Unavailable | ErrorKind::Overloaded)
+        && !NeedsUpgrade::is_cause_of(error)
 }
 
 pub(crate) async fn in_own_task<T: Send + 'static>(

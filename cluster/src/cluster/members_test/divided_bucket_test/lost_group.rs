@@ -1,5 +1,5 @@
-//! A group whose disks are all lost and drained holds up neither a reconciliation, nor the lists of buckets and of losses,
-//! nor the settings of other ranges.
+//! What goes on while all disks of one group are lost and drained: reconciliations, the lists of buckets and of losses, and
+//! the settings of other ranges.
 
 use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, three_nodes};
 use crate::client::bucket_steps::NewBucket;
@@ -242,6 +242,21 @@ async fn a_group_that_has_left_its_drained_disks_unrecorded_is_not_given_up() {
         let error = refused.unwrap_err().to_string();
         assert!(error.contains("may have moved to disk"), "{error}");
     }
+    drop((bucket, metadata));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_creation_that_has_reserved_its_name_does_not_claim_to_have_failed() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let last_group = split_group(&nodes, bucket.split("m").await.owner).await;
+    strand_on_drained_disks(&mut nodes, last_group).await;
+
+    let metadata = bucket.cluster.metadata();
+    let created = metadata.create_bucket_steps(UserId::ROOT, "later".to_owned(), NewBucket::default(), true).await;
+    assert_eq!(created.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
     drop((bucket, metadata));
     nodes.stop_all().await;
 }
