@@ -65,6 +65,16 @@ def damage_local_copy(server, body):
     server.restart()
 
 
+def restore_and_damage(tier, key, body):
+    """Returns a new bucket with one object on the tier, whose restored copy is damaged."""
+    here = Place.create(tier.server.endpoint)
+    here.put(key, body, StorageClass=COLD)
+    tier.wait_for_blobs(1)
+    restore_for_days(here, key)
+    damage_local_copy(tier.server, body)
+    return here
+
+
 def test_a_trial_with_a_copy_deletes_nothing_from_the_tier_of_the_stopped_original(new_tier):  # noqa: F811
     tier = new_tier("minio")
     server, there = tier.server, tier.remote.place
@@ -191,11 +201,8 @@ def test_a_backup_needs_no_tier_for_a_restored_object_and_stores_it_once(new_tie
 @pytest.mark.parametrize("ending", ["drain", "restore for good"])
 def test_a_damaged_restored_copy_does_not_cost_the_tier_its_blob(new_tier, ending):  # noqa: F811
     tier = new_tier("minio")
-    server, here, body = tier.server, Place.create(tier.server.endpoint), payload(MIB)
-    here.put("k", body, StorageClass=COLD)
-    tier.wait_for_blobs(1)
-    restore_for_days(here, "k")
-    damage_local_copy(server, body)
+    server, body = tier.server, payload(MIB)
+    here = restore_and_damage(tier, "k", body)
     if ending == "drain":
         admin(server, "tier", "drain", COLD)
     else:
@@ -230,11 +237,8 @@ def test_an_object_whose_restored_copy_is_damaged_is_read_from_its_tier_and_is_n
 @pytest.mark.parametrize("new_class", ["STANDARD", COLD])
 def test_a_copy_onto_itself_does_not_lose_an_object_whose_restored_copy_is_damaged(new_tier, new_class):  # noqa: F811
     tier = new_tier("minio")
-    server, here, body = tier.server, Place.create(tier.server.endpoint), payload(MIB)
-    here.put("k", body, StorageClass=COLD)
-    tier.wait_for_blobs(1)
-    restore_for_days(here, "k")
-    damage_local_copy(server, body)
+    server, body = tier.server, payload(MIB)
+    here = restore_and_damage(tier, "k", body)
     here.s3.copy_object(**here.name("k"), CopySource=here.name("k"), StorageClass=new_class, MetadataDirective="REPLACE")
     wait_until("the damage is found", lambda: "fetched from its tier again" in server.log.read_text())
     wait_until("the version has moved", lambda: tier.status()["objects"] == int(new_class == COLD))
