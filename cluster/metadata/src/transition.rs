@@ -121,7 +121,8 @@ impl VersionRecord {
 pub(crate) struct SharedTiering {
     /// See `VersionRecord::may_be_tiered`.
     pub(crate) may_be_tiered: bool,
-    /// Nobody reads the shared bytes, so they may be damaged. The new version keeps this content until the job has read them.
+    /// The archived content of the source. The shared bytes may be damaged, so the new version keeps it until the job
+    /// `transitions` has verified them.
     pub(crate) archived: Option<Content>,
 }
 

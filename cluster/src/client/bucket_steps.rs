@@ -118,8 +118,8 @@ impl MetadataClient {
             return Err(Error::new(ErrorKind::Unavailable, format!("the reservation of {name} was released")));
         };
         match self.finish_creation(&name, &record, &new, false).await {
-            // The janitor finishes the creation, so the error must not say that nothing has happened. Nobody asks for the
-            // creation of a drive, and its first request can simply be repeated.
+            // The janitor finishes the creation, so the error must not say that nothing has happened. A drive is created
+            // at its first use, so its client cannot tell the difference.
             Err(error) if is_temporary(&error) && !name.ends_with(DRIVE_SUFFIX) => {
                 Err(Error::caused_by(ErrorKind::OutcomeUnknown, "the bucket may still be created", error))
             }

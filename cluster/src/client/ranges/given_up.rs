@@ -31,8 +31,9 @@ impl MetadataClient {
         for part in self.parts(ALL_KEYS).into_iter().filter(|part| self.is_given_up(part.first)) {
             let group = placement.group_of(part.first);
             for node in placement.replicas(group) {
-                let is_given_up = self.is_leaving(node) && !self.inner.reader.is_up(node);
-                if !is_given_up && self.inner.reader.has_vote(node, group).await.unwrap_or(true) {
+                let is_gone = self.is_leaving(node) && !self.inner.reader.is_up(node);
+                // A disk that does not answer may have a vote.
+                if !is_gone && self.inner.reader.has_vote(node, group).await.unwrap_or(true) {
                     let context = format!(
                         "group {} may have moved to disk {}: start that disk, and recover the group if it has no majority",
                         group.0, node.0
