@@ -129,7 +129,7 @@ fn read_first_pack(
     let mut inline = BTreeSet::new();
     let mut pack_bytes = 0;
     let mut failure = None;
-    view.scan(range.bounds(), &mut |key, value| {
+    let mut add_row = |key: &[u8], value: &[u8]| {
         match backup::is_backed_up(key) {
             Ok(true) => {}
             Ok(false) => return ControlFlow::Continue(()),
@@ -161,7 +161,17 @@ fn read_first_pack(
         } else {
             ControlFlow::Continue(())
         }
-    })?;
+    };
+    let mut flow = ControlFlow::Continue(());
+    for part in corrections.without_received(range) {
+        view.scan(part.bounds(), &mut |key, value| {
+            flow = add_row(key, value);
+            flow
+        })?;
+        if flow.is_break() {
+            break;
+        }
+    }
     failure.map_or(Ok((pack, inline)), Err)
 }
 

@@ -323,6 +323,11 @@ impl MetadataClient {
         self.inner.proposer.reaches_owner(owner)
     }
 
+    pub(crate) fn reaches_all_voters(&self, owner: OwnerKey) -> bool {
+        let placement = self.inner.proposer.placement();
+        placement.voters(placement.group_of(owner)).iter().all(|voter| self.inner.reader.is_up(*voter))
+    }
+
     /// Returns a value that changes with every change in the route's group. For the system group, it comes from this
     /// node's own copy.
     pub async fn log_position(&self, route: Route) -> Result<Option<Bytes>> {

@@ -21,7 +21,7 @@ use crate::metadata::bucket::BucketRecord;
 use crate::metadata::bucket_range::NameRange;
 use crate::metadata::command::Change;
 use crate::metadata::contents::ReferencingRecord;
-use crate::metadata::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey, TreeSpace};
+use crate::metadata::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, TreeKey, TreeSpace};
 use crate::metadata::membership::{NodeRecord, NodeState, RangeRecord};
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -461,7 +461,8 @@ fn rows(view: &dyn MetadataView, range: &KeyRange) -> Result<(Vec<Row>, Option<V
     let mut records = Vec::new();
     view.scan(range.bounds(), &mut |key, value| {
         records.push((key.to_vec(), value.to_vec()));
-        if records.len() <= PAGE_RECORDS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        let is_message = matches!(key::parse(key), Ok(Key::Owner(_, OwnerTableKey::Message { .. })));
+        if records.len() <= PAGE_RECORDS && !is_message { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     let mut rows = Vec::new();
     let mut count = 0;
@@ -469,7 +470,14 @@ fn rows(view: &dyn MetadataView, range: &KeyRange) -> Result<(Vec<Row>, Option<V
         if at == PAGE_RECORDS || count >= PAGE_BLOBS {
             return Ok((rows, Some(key)));
         }
-        let Key::Bucket(space, table) = key::parse(&key)? else { continue };
+        let (space, table) = match key::parse(&key)? {
+            Key::Bucket(space, table) => (space, table),
+            // A key may keep gigabytes of parcels.
+            Key::Owner(owner, OwnerTableKey::Message { .. }) => {
+                return Ok((rows, Some(OwnerSpace(owner).first_bucket())));
+            }
+            _ => continue,
+        };
         if table == BucketKey::Bucket
             && let Some(range) = BucketRecord::from_bytes(&value)?.range
         {

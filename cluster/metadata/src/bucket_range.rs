@@ -148,6 +148,18 @@ impl BucketRange {
         self.bounds_epoch += 1;
     }
 
+    /// Prepares for a parcel that finds the range in an earlier move, whose end a recovery has discarded. The range sends
+    /// nothing more, because that move's target may have ended, and it keeps what it has of another partial name.
+    fn abandon_other_move(&mut self, arriving: &NameRange) {
+        if let Some(moving) = &mut self.moving {
+            moving.remainder = None;
+            moving.phase = Phase::Clearing { from: Bytes::new() };
+        }
+        if let Some(partial) = self.partial.take_if(|partial| !partial.overlaps(arriving)) {
+            self.extend(&partial);
+        }
+    }
+
     /// Returns whether this range is the whole bucket, and is about to stay so.
     pub fn is_whole(&self) -> bool {
         self.names == Some(NameRange::ALL) && self.moving.is_none() && self.partial.is_none()
@@ -342,6 +354,9 @@ pub enum RangeChange {
     /// Like `CheckSpace`, but it needs only the space for a new reference. That still leaves space for deletes.
     #[tag(18)]
     CheckReserve,
+    /// Deletes the kept messages up to this number, which every replica of the receiver has. After `Purged`, it is repeated.
+    #[tag(19)]
+    DeleteKept { to: OwnerKey, through: u64 },
 }
 
 /// The source of a rename whose target is in another range.

@@ -116,7 +116,10 @@ async fn a_backup_leaves_out_a_message_that_has_taken_effect() {
         assert!(!matches!(key, Key::Owner(_, OwnerTableKey::Message { .. })), "{key:?}");
     }
     let link_row = rows.iter().find(|row| row.key == OwnerSpace(home.owner).link(range.owner)).unwrap();
-    assert_eq!(LinkRecord::from_bytes(&link_row.value).unwrap(), LinkRecord { acknowledged: link.sent, ..link });
+    assert_eq!(
+        LinkRecord::from_bytes(&link_row.value).unwrap(),
+        LinkRecord { acknowledged: link.sent, kept: None, ..link }
+    );
     cluster.stop().await;
 }
 

@@ -21,7 +21,7 @@ use crate::metadata::bucket_range::query;
 use crate::metadata::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::owner_change::OwnerChange;
-use crate::metadata::view::MetadataView;
+use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::{bucket, spread};
 
 const ATTEMPTS_MAX: u32 = 32;
@@ -51,7 +51,7 @@ pub(super) struct Cut {
 /// How the rows of a backup differ from those in the states.
 #[derive(Default)]
 pub(super) struct Corrections {
-    /// The number of the last message that has taken effect, wherever its sender does not know that yet.
+    /// The number of the last message that has taken effect, wherever its sender still has such messages.
     received: BTreeMap<Direction, u64>,
     /// The marks as they were before the first view was opened.
     marks: StoredMarks,
@@ -232,8 +232,8 @@ impl Facts {
         let mut ahead = BTreeMap::new();
         for (&(from, to), link) in &self.links {
             let received = self.link(to, from).received.min(link.sent);
-            if received > link.acknowledged {
-                ahead.insert((from, to), received);
+            if received > link.acknowledged || link.kept_numbers().is_some() {
+                ahead.insert((from, to), received.max(link.acknowledged));
             }
         }
         ahead
@@ -241,25 +241,32 @@ impl Facts {
 }
 
 impl Corrections {
-    /// Returns the value that a row has in the backup, or `None` if it is left out. Received messages count as
-    /// acknowledged. Such a message no longer holds a reference, so its blobs may be freed already.
+    /// Returns the parts of a range that a backup reads, which are all but the received messages. Such a message no longer
+    /// holds a reference, so its blobs may be freed already. A key may also keep gigabytes of them.
+    pub(super) fn without_received(&self, range: &KeyRange) -> Vec<KeyRange> {
+        let mut parts = Vec::new();
+        let mut rest = range.clone();
+        for (&(from, to), &received) in &self.received {
+            let first_message = OwnerSpace(from).message(to, 0);
+            parts.push(KeyRange { from: rest.from.clone(), to: first_message.min(rest.to.clone()) });
+            rest = rest.starting_at(OwnerSpace(from).message(to, received + 1));
+        }
+        parts.push(rest);
+        parts.retain(|part| part.from < part.to);
+        parts
+    }
+
+    /// Returns the value that a row has in the backup, or `None` if it is left out.
     pub(super) fn apply(&self, row_key: &[u8], value: &[u8]) -> Result<Option<Bytes>> {
         if let Some(earlier) = self.marks.get(row_key) {
             return Ok(earlier.clone());
         }
         if !self.received.is_empty()
-            && let Key::Owner(from, table) = key::parse(row_key)?
-            && let OwnerTableKey::Link(to) | OwnerTableKey::Message { to, .. } = table
+            && let Key::Owner(from, OwnerTableKey::Link(to)) = key::parse(row_key)?
             && let Some(&received) = self.received.get(&(from, to))
         {
-            match table {
-                OwnerTableKey::Message { number, .. } if number <= received => return Ok(None),
-                OwnerTableKey::Link(_) => {
-                    let link = LinkRecord { acknowledged: received, ..LinkRecord::from_bytes(value)? };
-                    return Ok(Some(link.to_bytes_at(OwnerChange::KEY_RANGES_LEVEL)));
-                }
-                _ => {}
-            }
+            let link = LinkRecord::from_bytes(value)?.without_messages_through(received);
+            return Ok(Some(link.to_bytes_at(OwnerChange::KEY_RANGES_LEVEL)));
         }
         Ok(Some(Bytes::copy_from_slice(value)))
     }
@@ -292,6 +299,27 @@ mod tests {
             let expected = Conflict::Messages { direction: (SENDER, RECEIVER), acknowledged, received, sent };
             assert_eq!(facts(acknowledged, received, sent).conflicts(), BTreeSet::from([expected]));
         }
+    }
+
+    #[test]
+    fn a_backup_reads_every_row_but_the_received_messages() {
+        let received = BTreeMap::from([((SENDER, RECEIVER), 2), ((RECEIVER, SENDER), 1)]);
+        let corrections = Corrections { received, ..Corrections::default() };
+        let [sender, receiver] = [SENDER, RECEIVER].map(OwnerSpace);
+        let rows = [
+            sender.link(RECEIVER),
+            sender.message(RECEIVER, 2),
+            sender.message(RECEIVER, 3),
+            receiver.message(SENDER, 1),
+            receiver.first_bucket(),
+        ];
+        let read = |range: KeyRange| {
+            let parts = corrections.without_received(&range);
+            rows.each_ref().map(|row| parts.iter().filter(|part| part.bounds().contains(&row.as_slice())).count())
+        };
+        assert_eq!(read(OwnerSpace::everyone()), [1, 0, 1, 0, 1]);
+        assert_eq!(read(sender.all()), [1, 0, 1, 0, 0]);
+        assert_eq!(read(receiver.all()), [0, 0, 0, 0, 1]);
     }
 
     #[test]

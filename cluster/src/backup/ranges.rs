@@ -65,6 +65,10 @@ impl Backups {
     pub(super) async fn forget_earlier_ranges(&self) -> Result<()> {
         let user = UserId::ROOT;
         self.deliver_all(user).await?;
+        // Root has no bucket, so no recovery needs its parcels. They would stay for as long as a replica is down.
+        for (from, to, _) in self.metadata.read_keys(user, links_under).await?.concat() {
+            self.metadata.delete_kept_through(from, to, u64::MAX).await?;
+        }
         let sent = self.metadata.messages_at_rest(user).await?;
         tokio::time::sleep(LATE_DELIVERIES_WAIT).await;
         if sent.is_none() || self.metadata.messages_at_rest(user).await? != sent {

@@ -16,7 +16,7 @@ use crate::client::proposer::Attempts;
 use crate::client::read_index_calls::ReadIndexCalls;
 use crate::client::remote_view::RemoteView;
 use crate::client::routing::Routing;
-use crate::client::wire::{HasVoteAnswer, HasVoteRequest, ReadIndexAnswer, ReadIndexRequest};
+use crate::client::wire::{AwaitReplicasRequest, HasVoteAnswer, HasVoteRequest, ReadIndexAnswer, ReadIndexRequest};
 use crate::client::{MetadataClient, Route, SystemReplica};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, OwnerKey};
@@ -383,6 +383,32 @@ impl Reader {
         let request = vec![HasVoteRequest { group }.to_bytes()];
         let answer = self.routing.peers.call(node, Method::HAS_VOTE, request, ATTEMPT_TIME_MAX).await?;
         Ok(HasVoteAnswer::from_bytes(&answer)?.has_vote)
+    }
+
+    /// Waits briefly until every replica of the owner's group has logged all changes that were acknowledged before the
+    /// call. It asks the replicas in turn, because a read in this process leaves no hint of the leader.
+    pub async fn await_replicas(&self, owner: OwnerKey) -> Result<()> {
+        let placement = self.routing.placement.current();
+        let group = placement.group_of(owner);
+        if let Some(leader) = self.routing.local_group(group).ok().filter(|replica| replica.is_leader()) {
+            return self.await_replicas_on(&leader, owner).await;
+        }
+        for node in placement.replicas(group).into_iter().filter(|node| *node != self.routing.node) {
+            let request = vec![AwaitReplicasRequest { group, owner }.to_bytes()];
+            match self.routing.peers.call(node, Method::AWAIT_REPLICAS, request, ATTEMPT_TIME_MAX).await {
+                Err(error) if error.kind() == ErrorKind::NotLeader => {}
+                answer => return answer.map(drop),
+            }
+        }
+        Err(Error::new(ErrorKind::Unavailable, format!("group {} has no leader", group.0)))
+    }
+
+    /// Fails with `NotLeader` unless this replica leads its group.
+    pub async fn await_replicas_on(&self, leader: &Group, owner: OwnerKey) -> Result<()> {
+        let index = leader.read_index().await?;
+        // After a split of the group, the owner's changes are in another log.
+        self.local_view(leader, Some(owner), 0).await?;
+        leader.await_replicas(index, ATTEMPT_TIME_MAX / 2).await
     }
 }
 

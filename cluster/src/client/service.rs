@@ -16,8 +16,8 @@ use crate::client::reader::Reader;
 use crate::client::remote_view::{CALL_TIME_MAX, page};
 use crate::client::routing::Routing;
 use crate::client::wire::{
-    CloseViewRequest, GetAnswer, GetRequest, HasVoteAnswer, HasVoteRequest, OpenViewAnswer, OpenViewRequest,
-    ProposeAnswer, ProposeRequest, ReadIndexAnswer, ReadIndexRequest, ScanRequest,
+    AwaitReplicasRequest, CloseViewRequest, GetAnswer, GetRequest, HasVoteAnswer, HasVoteRequest, OpenViewAnswer,
+    OpenViewRequest, ProposeAnswer, ProposeRequest, ReadIndexAnswer, ReadIndexRequest, ScanRequest,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::GroupId;
@@ -50,6 +50,7 @@ pub(crate) fn with_metadata_handlers(
         .with(Method::PROPOSE, method_handler(&service, MetadataService::propose))
         .with(Method::READ_INDEX, method_handler(&service, MetadataService::read_index))
         .with(Method::HAS_VOTE, method_handler(&service, MetadataService::has_vote))
+        .with(Method::AWAIT_REPLICAS, method_handler(&service, MetadataService::await_replicas))
         .with(Method::VIEW_OPEN, method_handler(&service, MetadataService::open_view))
         .with(Method::VIEW_GET, method_handler(&service, MetadataService::get))
         .with(Method::VIEW_SCAN, method_handler(&service, MetadataService::scan))
@@ -98,6 +99,12 @@ impl MetadataService {
     async fn has_vote(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let HasVoteRequest { group } = Record::from_bytes(&payload)?;
         Ok(vec![HasVoteAnswer { has_vote: self.routing.has_vote(group).await? }.to_bytes()])
+    }
+
+    async fn await_replicas(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
+        let AwaitReplicasRequest { group, owner } = Record::from_bytes(&payload)?;
+        self.reader.await_replicas_on(&*self.group(group)?, owner).await?;
+        Ok(Payload::new())
     }
 
     async fn open_view(self: Arc<Self>, payload: Bytes) -> Result<Payload> {

@@ -49,6 +49,15 @@ pub struct HasVoteAnswer {
     pub has_vote: bool,
 }
 
+/// The request of `AWAIT_REPLICAS`, which goes to the leader. Its answer is empty.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("await replicas request")]
+pub struct AwaitReplicasRequest {
+    pub group: GroupId,
+    /// The request is refused if the group does not hold this owner.
+    pub owner: OwnerKey,
+}
+
 /// The request of `VIEW_OPEN`.
 #[derive(Clone, Debug, PartialEq, Record)]
 #[record("open view request", version = 2)]

@@ -1,5 +1,5 @@
-//! Continues the work between key ranges in the groups that this node leads: moves, waiting messages, settings that
-//! have not reached every range, and the deletion of a bucket (docs/internals/key-ranges.md).
+//! Continues the work between key ranges in the groups that this node leads: moves, waiting and kept messages,
+//! settings that have not reached every range, and the deletion of a bucket (docs/internals/key-ranges.md).
 //!
 //! Invariant: until a bucket is divided, the job waits for a change of the system group and costs nothing. Afterwards,
 //! it reads a group without work again only when the group or the maps have changed.
@@ -35,6 +35,7 @@ enum Task {
     Move { home: BucketSpace, epoch: u64 },
     Home(BucketSpace),
     Deliver { from: OwnerKey, to: OwnerKey },
+    DeleteKept { from: OwnerKey, to: OwnerKey },
     FinishRename(BucketSpace),
     ForgetAnswers(OwnerKey),
 }
@@ -230,7 +231,11 @@ impl MetadataClient {
             }
         }
         // The messages to one unreachable group would otherwise occupy all tasks.
-        found.retain(|(task, _)| !matches!(task, Task::Deliver { to, .. } if !self.reaches_owner(*to)));
+        found.retain(|(task, _)| match *task {
+            Task::Deliver { to, .. } => self.reaches_owner(to),
+            Task::DeleteKept { to, .. } => self.reaches_all_voters(to),
+            _ => true,
+        });
         found
     }
 
@@ -274,6 +279,7 @@ impl MetadataClient {
             (Task::Move { home, .. }, Some(range_move)) => self.run_move(home, &range_move).await,
             (Task::Move { .. }, None) => Ok(()),
             (Task::Deliver { from, to }, _) => self.deliver_and_acknowledge(from, to, Interest::Abandoned).await,
+            (Task::DeleteKept { from, to }, _) => self.delete_kept(from, to).await,
             (Task::FinishRename(range), _) => self.finish_first_rename(range).await,
             (Task::ForgetAnswers(owner), _) => self.commit_range(owner, RangeChange::ForgetAnswers).await.map(drop),
             (Task::Home(home), _) => match self.bucket_record(home).await? {
@@ -294,7 +300,7 @@ struct FoundWork {
     has_answers: bool,
 }
 
-/// Returns the messages that wait under these keys, the keys that have expired answers, and the ranges with a lock.
+/// Returns the messages under these keys, the keys that have expired answers, and the ranges with a lock.
 fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace], now_ms: u64) -> Result<FoundWork> {
     let mut waiting = Vec::new();
     let mut has_answers = false;
@@ -312,8 +318,14 @@ fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace]
                 waiting.push((Task::ForgetAnswers(from), 0));
             }
         }
-        let with_messages = links.into_iter().filter(|(_, link)| link.has_waiting());
-        waiting.extend(with_messages.map(|(to, link)| (Task::Deliver { from, to }, link.acknowledged)));
+        for (to, link) in links {
+            if link.has_waiting() {
+                waiting.push((Task::Deliver { from, to }, link.acknowledged));
+            }
+            if let Some(numbers) = link.kept_numbers() {
+                waiting.push((Task::DeleteKept { from, to }, *numbers.start()));
+            }
+        }
     }
     Ok(FoundWork { waiting, has_answers })
 }

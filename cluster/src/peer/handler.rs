@@ -178,6 +178,7 @@ methods! {
     PROPOSE = 32 Control,
     READ_INDEX = 33 Control,
     HAS_VOTE = 156 Control,
+    AWAIT_REPLICAS = 157 Control,
     VIEW_OPEN = 40 Bulk,
     VIEW_GET = 41 Bulk,
     VIEW_SCAN = 42 Bulk,

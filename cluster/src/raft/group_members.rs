@@ -136,6 +136,21 @@ impl Group {
         Some(metrics.last_log_index.map_or(0, |last| last + 1).saturating_sub(next))
     }
 
+    /// Waits until all voters and learners have confirmed the entry at `index` to this leader. Fails with `Unavailable`
+    /// after `limit`.
+    pub async fn await_replicas(&self, index: u64, limit: Duration) -> Result<()> {
+        let has_entry = |matched: &Option<LogId>| matched.is_some_and(|log_id| log_id.index >= index);
+        let wait = self.raft.wait(Some(limit));
+        let confirmed = wait.metrics(
+            |metrics| metrics.replication.as_ref().is_some_and(|members| members.values().all(has_entry)),
+            "all replicas",
+        );
+        match confirmed.await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(Error::caused_by(ErrorKind::Unavailable, self.context("wait for all replicas"), error)),
+        }
+    }
+
     /// Returns whether a member that is up has confirmed no entry to this leader.
     pub fn has_member_without_entries(&self) -> bool {
         let metrics = self.metrics.borrow_watched();

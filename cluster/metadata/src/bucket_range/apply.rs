@@ -39,6 +39,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
             message::deliver(draft, owner, *from, *first, messages, *are_abandoned)
         }
         RangeChange::Acknowledge { to, through } => message::acknowledge(draft, owner, *to, *through),
+        RangeChange::DeleteKept { to, through } => message::delete_kept(draft, owner, *to, *through),
         RangeChange::AdoptSettings { bucket, settings } => {
             settings::adopt(draft, space(bucket), settings)?;
             Ok(Outcome::Done)

@@ -1,8 +1,9 @@
-//! Messages between the owner keys of one user: how they are queued, applied and acknowledged.
+//! Messages between the owner keys of one user: how they are queued, applied, acknowledged and deleted.
 //! Cost: linear in the messages of the command, and in their rows. A delivery ends when the draft is full.
 //! Invariant: the messages from one key to another take effect in order, and each exactly once.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -19,8 +20,8 @@ use crate::key::{BucketSpace, OwnerSpace};
 use crate::object::Content;
 use crate::outcome::{Outcome, Refusal};
 
-/// The most messages that one acknowledgement deletes.
-const ACKNOWLEDGED_MAX: u64 = 2_000;
+/// The most messages that one command deletes.
+const DELETED_MAX: u64 = 2_000;
 
 /// The numbers of the last messages between a key and one other key. Messages are numbered from 1. The record outlives
 /// its ranges, because a delivery may be repeated later.
@@ -34,11 +35,39 @@ pub struct LinkRecord {
     /// receiver shows such a message, which its sender had not sent yet when it was read.
     #[since(level = 4)]
     pub received_names: u64,
+    #[since(level = 4)]
+    pub kept: Option<KeptMessages>,
+}
+
+/// The numbers of the messages that will outlast their acknowledgement, or have done so. They have the only other copy of
+/// moved rows, and stay until every replica of the receiver has them. The messages between two moves may be deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct KeptMessages {
+    pub first: u64,
+    pub last: u64,
 }
 
 impl LinkRecord {
     pub fn has_waiting(self) -> bool {
         self.acknowledged < self.sent
+    }
+
+    /// Returns the numbers of the messages that are acknowledged, but not deleted.
+    pub fn kept_numbers(self) -> Option<RangeInclusive<u64>> {
+        let kept = self.kept?;
+        (kept.first <= self.acknowledged).then(|| kept.first..=kept.last.min(self.acknowledged))
+    }
+
+    /// Returns the link as it is once all messages up to `number` are acknowledged and deleted.
+    #[must_use]
+    pub fn without_messages_through(self, number: u64) -> Self {
+        let kept = match self.kept {
+            Some(KeptMessages { first, last }) if number < last => {
+                Some(KeptMessages { first: first.max(number + 1), last })
+            }
+            _ => None,
+        };
+        Self { acknowledged: self.acknowledged.max(number), kept, ..self }
     }
 }
 
@@ -67,6 +96,13 @@ pub enum Message {
 }
 
 impl Message {
+    pub(super) fn is_part_of_move(&self) -> bool {
+        match self {
+            Self::Settings { .. } | Self::Parcel(_) | Self::Nameless { .. } => true,
+            Self::Loans(_) | Self::Write(_) | Self::Renamed(_) => false,
+        }
+    }
+
     /// Returns whether the message takes a name away from one range, and gives it or its object to the other.
     fn moves_names(&self) -> bool {
         match self {
@@ -96,6 +132,10 @@ impl MessageRecord {
 pub(super) fn send(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey, message: Message) -> Result<u64> {
     let mut link = query::link(draft.view(), from, to)?;
     link.sent += 1;
+    if message.is_part_of_move() {
+        let first = link.kept.map_or(link.sent, |kept| kept.first);
+        link.kept = Some(KeptMessages { first, last: link.sent });
+    }
     let record = MessageRecord { clock: draft.next_clock(), message };
     draft.put(OwnerSpace(from).message(to, link.sent), &record);
     draft.put(OwnerSpace(from).link(to), &link);
@@ -170,9 +210,11 @@ fn receive(
 
 pub(super) fn acknowledge(draft: &mut Draft<'_>, owner: OwnerKey, to: OwnerKey, through: u64) -> Decision<Outcome> {
     let mut link = query::link(draft.view(), owner, to)?;
-    let last = through.min(link.sent).min(link.acknowledged + ACKNOWLEDGED_MAX);
+    let last = through.min(link.sent).min(link.acknowledged + DELETED_MAX);
     for number in link.acknowledged + 1..=last {
-        draft.delete(OwnerSpace(owner).message(to, number));
+        if link.kept.is_none_or(|kept| !(kept.first..=kept.last).contains(&number)) {
+            draft.delete(OwnerSpace(owner).message(to, number));
+        }
     }
     link.acknowledged = link.acknowledged.max(last);
     if through > link.sent && !link.has_waiting() {
@@ -182,4 +224,16 @@ pub(super) fn acknowledge(draft: &mut Draft<'_>, owner: OwnerKey, to: OwnerKey, 
     }
     draft.put(OwnerSpace(owner).link(to), &link);
     Ok(Outcome::Done)
+}
+
+pub(super) fn delete_kept(draft: &mut Draft<'_>, owner: OwnerKey, to: OwnerKey, through: u64) -> Decision<Outcome> {
+    let link = query::link(draft.view(), owner, to)?;
+    let Some((first, last)) = link.kept_numbers().map(RangeInclusive::into_inner) else { return Ok(Outcome::Done) };
+    let wanted = last.min(through);
+    let deleted = wanted.min(first + DELETED_MAX - 1);
+    for number in first..=deleted {
+        draft.delete(OwnerSpace(owner).message(to, number));
+    }
+    draft.put(OwnerSpace(owner).link(to), &link.without_messages_through(deleted));
+    Ok(if deleted < wanted { Outcome::Purged { more: true } } else { Outcome::Done })
 }

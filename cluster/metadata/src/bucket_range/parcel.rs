@@ -216,8 +216,12 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     }
     let mut bucket = BucketDraft::open_objects(draft, owner, parcel.target)?;
     let mut refills = parcel.refills;
-    let mut is_merged = bucket.draft.recovery.is_reconciling();
+    let is_reconciling = bucket.draft.recovery.is_reconciling();
+    let mut is_merged = is_reconciling;
     if let Some(range) = &mut bucket.record.range {
+        if is_reconciling {
+            range.abandon_other_move(&parcel.names);
+        }
         // Only a recovery without a majority lets a range get names that it holds.
         is_merged |= range.names.as_ref().is_some_and(|held| held.overlaps(&parcel.names));
         range.partial.take_if(|partial| partial.overlaps(&parcel.names));

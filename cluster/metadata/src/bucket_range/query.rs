@@ -2,14 +2,14 @@
 //! Cost: lists without a limit are linear in what they return.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
 use onggi_types::format::Record;
 
 use crate::bucket::{self, BucketRecord};
 use crate::bucket_range::map::RangeMapRecord;
-use crate::bucket_range::message::LinkRecord;
+use crate::bucket_range::message::{LinkRecord, MessageRecord};
 use crate::bucket_range::{AnswerRecord, Edge, NameLockRecord, NameRange, RangeHomeRecord, forward};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
@@ -17,7 +17,7 @@ use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, S
 use crate::outcome::Outcome;
 use crate::replication::query::rows;
 use crate::upload::query::{ListUploads, UploadPage, list_uploads};
-use crate::view::{MetadataView, first_keys, record};
+use crate::view::{KeyRange, MetadataView, first_keys, record};
 
 /// The most messages, and about the most bytes, that are delivered in one command.
 const DELIVERY_MESSAGES_MAX: usize = 256;
@@ -173,7 +173,7 @@ pub fn link(view: &dyn MetadataView, owner: OwnerKey, peer: OwnerKey) -> Result<
 pub fn messages_at_rest(view: &dyn MetadataView, owner: OwnerKey) -> Result<Option<u64>> {
     let links = links(view, owner)?;
     let has_bucket = !bucket::query::buckets(view, owner, "", None, 1)?.is_empty();
-    if has_bucket || links.iter().any(|(_, link)| link.has_waiting()) {
+    if has_bucket || links.iter().any(|(_, link)| link.has_waiting() || link.kept.is_some()) {
         return Ok(None);
     }
     Ok(Some(links.iter().map(|(_, link)| link.sent).sum()))
@@ -194,6 +194,29 @@ pub fn waiting_messages(view: &dyn MetadataView, from: OwnerKey, to: OwnerKey) -
         }
     }
     Ok((link, messages))
+}
+
+/// Returns the first message of a move among these numbers, with its number. A copy or a rename is not repeated after a
+/// recovery, because its names may have been written since.
+pub fn first_message_of_move(
+    view: &dyn MetadataView,
+    from: OwnerKey,
+    to: OwnerKey,
+    numbers: RangeInclusive<u64>,
+) -> Result<Option<(u64, Bytes)>> {
+    let space = OwnerSpace(from);
+    let mut rest = KeyRange { from: space.message(to, *numbers.start()), to: space.message(to, numbers.end() + 1) };
+    let read = |key, value: &[u8]| match key {
+        Key::Owner(_, OwnerTableKey::Message { number, .. }) => Ok((number, Bytes::copy_from_slice(value))),
+        other => Err(key::out_of_place(&other)),
+    };
+    while let Some((number, message)) = rows(view, &rest, 1, read)?.pop() {
+        if MessageRecord::from_bytes(&message)?.message.is_part_of_move() {
+            return Ok(Some((number, message)));
+        }
+        rest = rest.after(space.message(to, number));
+    }
+    Ok(None)
 }
 
 /// Returns the outcome of a write that was forwarded to this key, once it is delivered.

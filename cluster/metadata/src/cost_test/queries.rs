@@ -305,6 +305,7 @@ fn measure_ranges(bed: &mut Bed) {
         bucket_range::query::messages_at_rest(view, home.owner);
         bucket_range::query::link(view, home.owner, peer);
         bucket_range::query::waiting_messages(view, home.owner, peer);
+        bucket_range::query::first_message_of_move(view, home.owner, peer, 1..=2);
         bucket_range::query::answer(view, peer, any());
         bucket_range::query::has_expired_answers(view, peer, now_ms);
         bucket_range::query::map(view, UserId::ROOT, home.bucket);

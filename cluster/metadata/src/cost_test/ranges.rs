@@ -167,6 +167,9 @@ fn settings(bed: &mut Bed) {
     bed.flat((upper(), RangeChange::DropRange { home: home_id, bucket: upper().bucket }));
     let epoch = query::map(&bed.disk, UserId::ROOT, home_id).unwrap().unwrap().epoch;
     bed.flat(MapChange::RemoveMap { epoch });
+    for (to, link) in query::links(&bed.disk, home().owner).unwrap() {
+        bed.flat((home(), RangeChange::DeleteKept { to, through: link.sent }));
+    }
     bed.flat((home(), RangeChange::ForgetLinks));
     bed.flat(SystemChange::ChangeRangeMap { user: UserId(1 << 30), home: home_id, change: MapChange::ForgetUser });
 }

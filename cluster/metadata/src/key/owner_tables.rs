@@ -81,7 +81,7 @@ keys! {
         /// `LinkRecord` of the messages to and from another key.
         0x74 link = Link(OwnerKey), links();
             backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
-        /// `MessageRecord`, until its receiver has acknowledged it.
+        /// `MessageRecord`, until its receiver has acknowledged it. The messages of a move are kept longer.
         0x75 message = Message { to: OwnerKey, number: u64 };
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: InTransit, bytes: Message, key: Sealed;
         /// `AnswerRecord` of a forwarded write.

@@ -1,6 +1,9 @@
 //! Delivers the messages from one owner key to another. Any node may do that at any time, also several at once.
 //! It also repairs the links and locks whose messages a recovery without a majority has lost.
+//!
+//! Invariant: a receiver gets the kept messages that it has lost before any later one, whose number would hide the loss.
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::client::ranges::shared_runs::SharedRuns;
@@ -8,6 +11,7 @@ use crate::client::ranges::unexpected;
 use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
+use crate::metadata::bucket_range::message::LinkRecord;
 use crate::metadata::bucket_range::{RangeChange, query};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
@@ -21,6 +25,17 @@ pub(crate) enum Interest {
     Awaited,
     /// The receiver refuses the forwarded writes. A proposer that still waits for one forwards it again.
     Abandoned,
+}
+
+/// Encoded messages, of which the first has the number `first`.
+struct Delivery {
+    from: OwnerKey,
+    to: OwnerKey,
+    first: u64,
+    messages: Vec<Bytes>,
+    interest: Interest,
+    /// The time for attempts counts from the read, because links are deleted when no delivery can be left.
+    read_at: Instant,
 }
 
 /// The requests of a node that wait for a delivery, by the keys of its sender and its receiver.
@@ -68,16 +83,9 @@ impl MetadataClient {
             if messages.is_empty() {
                 return Err(Error::new(ErrorKind::Corrupt, "a message between two key ranges is missing"));
             }
-            let are_abandoned = interest == Interest::Abandoned;
-            let deliver = RangeChange::Deliver { from, first: link.acknowledged + 1, messages, are_abandoned };
-            let command = unsent_command(None, Change::Owner { owner: to, change: OwnerChange::ChangeRange(deliver) });
-            // The time for attempts counts from the read, because links are deleted when no delivery can be left.
-            let through = match Box::pin(self.commit_until_finished(command, Some(read_at))).await?.0 {
-                Outcome::Delivered { through } => through,
-                // The delivery was retried for too long. Repeating it is harmless.
-                Outcome::Refused(Refusal::RequestTooOld) => continue,
-                other => return Err(unexpected(&other)),
-            };
+            self.deliver_lost(from, to, link).await?;
+            let delivery = Delivery { from, to, first: link.acknowledged + 1, messages, interest, read_at };
+            let Some(through) = self.commit_delivery(delivery).await? else { continue };
             if through >= last {
                 return Ok(Some(through));
             }
@@ -85,9 +93,58 @@ impl MetadataClient {
         }
     }
 
+    /// Returns the last number that the receiver has seen, or `None` if the delivery was retried for too long. Repeating
+    /// it is harmless.
+    async fn commit_delivery(&self, delivery: Delivery) -> Result<Option<u64>> {
+        let Delivery { from, to, first, messages, interest, read_at } = delivery;
+        let deliver = RangeChange::Deliver { from, first, messages, are_abandoned: interest == Interest::Abandoned };
+        let command = unsent_command(None, Change::Owner { owner: to, change: OwnerChange::ChangeRange(deliver) });
+        match Box::pin(self.commit_until_finished(command, Some(read_at))).await?.0 {
+            Outcome::Delivered { through } => Ok(Some(through)),
+            Outcome::Refused(Refusal::RequestTooOld) => Ok(None),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn last_received(&self, from: OwnerKey, to: OwnerKey) -> Result<u64> {
+        Ok(self.read(Route::Owner(to), move |view| query::link(view, to, from)).await?.received)
+    }
+
+    /// Delivers the kept messages again that a recovery of the receiver has discarded. `link` is the sender's.
+    pub(super) async fn deliver_lost(&self, from: OwnerKey, to: OwnerKey, link: LinkRecord) -> Result<()> {
+        let Some(last) = link.kept_numbers().map(|numbers| *numbers.end()) else { return Ok(()) };
+        while let received = self.last_received(from, to).await?
+            && received < last
+        {
+            let read_at = Instant::now();
+            let read = move |view: &dyn MetadataView| query::first_message_of_move(view, from, to, received + 1..=last);
+            let Some((first, message)) = self.read(Route::Owner(from), read).await? else { break };
+            let messages = vec![message];
+            self.commit_delivery(Delivery { from, to, first, messages, interest: Interest::Awaited, read_at }).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the kept messages that the receiver has seen. Fails unless all replicas of its group are up to date.
+    pub(crate) async fn delete_kept(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
+        let through = self.last_received(from, to).await?;
+        self.inner.reader.await_replicas(to).await?;
+        self.delete_kept_through(from, to, through).await
+    }
+
+    pub(crate) async fn delete_kept_through(&self, from: OwnerKey, to: OwnerKey, through: u64) -> Result<()> {
+        loop {
+            match self.commit_range(from, RangeChange::DeleteKept { to, through }).await? {
+                Outcome::Purged { .. } => {}
+                Outcome::Done => return Ok(()),
+                other => return Err(unexpected(&other)),
+            }
+        }
+    }
+
     /// Makes the sender continue after the last number that the receiver has seen, which would skip lower ones.
     pub(super) async fn skip_lost_numbers(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
-        let through = self.read(Route::Owner(to), move |view| query::link(view, to, from)).await?.received;
+        let through = self.last_received(from, to).await?;
         let sent = self.read(Route::Owner(from), move |view| query::link(view, from, to)).await?.sent;
         if through <= sent {
             return Ok(());

@@ -20,8 +20,8 @@ impl MetadataClient {
         self.read(Route::System, removed_ranged_users).await
     }
 
-    /// Returns how many messages the user's keys have sent, or `None` if one of them waits or a key has a bucket. If
-    /// two calls return the same number, no message was on its way between them.
+    /// Returns how many messages the user's keys have sent, or `None` if one of them is still stored or a key has a bucket.
+    /// If two calls return the same number, no message was on its way between them.
     pub(crate) async fn messages_at_rest(&self, user: UserId) -> Result<Option<u64>> {
         Ok(self.read_keys(user, query::messages_at_rest).await?.into_iter().sum())
     }

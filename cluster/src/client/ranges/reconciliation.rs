@@ -216,6 +216,8 @@ impl MetadataClient {
         for (to, link) in self.remaining_links(from).await? {
             if link.has_waiting() {
                 self.deliver_messages(from, to).await?;
+            } else {
+                self.deliver_lost(from, to, link).await?;
             }
         }
         Ok(())

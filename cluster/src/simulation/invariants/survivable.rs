@@ -89,7 +89,7 @@ async fn broken_promises(world: &World) -> Option<BTreeMap<Subject, String>> {
         }
         if *group != GroupId::SYSTEM {
             referenced.extend(referenced_in(leader, *group).unwrap_or_default().into_values());
-            // A message that was delivered stays until it is acknowledged, and its blobs may be freed before that.
+            // A message that was delivered stays until it is acknowledged or longer, and its blobs may be freed before that.
             let carried = carried_in(leader, *group).unwrap_or_default().into_values();
             referenced.extend(carried.filter(|layout| has_reference(layout.blob, &leaders, &placement)));
         }

@@ -67,6 +67,9 @@ impl Run {
     fn deliver_some(&mut self) {
         let Some((from, to)) = self.dice.pick_any(&self.divided.waiting_links()) else { return };
         let delivery = self.divided.delivery(from, to, 1 + self.dice.below(4));
+        if from.0.is_multiple_of(2) {
+            self.divided.delete_kept(from);
+        }
         if self.dice.one_in(5) {
             self.late.push((to, OwnerChange::ChangeRange(delivery)));
         } else if let Outcome::Delivered { through } = self.commit_repeatable(to, delivery)

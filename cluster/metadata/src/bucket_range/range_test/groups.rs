@@ -175,12 +175,19 @@ impl Groups {
 
     /// Lets the group of a command lose that command and all its later ones, as `onggi recover apply` does.
     pub(super) fn discard_entries(&mut self, first: usize) {
-        let Checkpoint { number, records, inline } = self.checkpoints.take().unwrap().swap_remove(first);
-        let group = self.group_mut(number);
-        group.records = records;
-        group.inline = inline;
-        group.reopen();
-        self.change_recovery_in(number, RecoveryChange::EntriesDiscarded);
+        self.discard_entries_of_several(&[first]);
+    }
+
+    /// Of several commands of one group, the last one in the list counts.
+    pub(super) fn discard_entries_of_several(&mut self, firsts: &[usize]) {
+        let checkpoints = self.checkpoints.take().unwrap();
+        for Checkpoint { number, records, inline } in firsts.iter().map(|first| &checkpoints[*first]) {
+            let group = self.group_mut(*number);
+            group.records = records.clone();
+            group.inline = inline.clone();
+            group.reopen();
+            self.change_recovery_in(*number, RecoveryChange::EntriesDiscarded);
+        }
         // The chunks of a freed blob are gone, but these groups are checked only for what they free from now on.
         self.owners.values_mut().for_each(|group| group.freed.clear());
     }
@@ -301,6 +308,33 @@ impl Groups {
             let delivered = self.commit_range(to, self.delivery(from, to, usize::MAX));
             let Outcome::Delivered { through } = delivered else { panic!("{delivered:?}") };
             self.commit_range(from, RangeChange::Acknowledge { to, through });
+        }
+    }
+
+    /// Delivers the kept messages again that their receivers have lost.
+    pub(super) fn deliver_lost(&mut self) {
+        for from in self.keys() {
+            for (to, link) in query::links(self.view(from), from).unwrap() {
+                while let received = query::link(self.view(to), to, from).unwrap().received
+                    && received < link.acknowledged
+                    && let Some((first, message)) =
+                        query::first_message_of_move(self.view(from), from, to, received + 1..=link.acknowledged)
+                            .unwrap()
+                {
+                    self.commit_range(
+                        to,
+                        RangeChange::Deliver { from, first, messages: vec![message], are_abandoned: false },
+                    );
+                }
+            }
+        }
+    }
+
+    /// Deletes the kept messages of a key, as if all replicas of their receivers were up to date.
+    pub(super) fn delete_kept(&mut self, from: OwnerKey) {
+        for (to, _) in query::links(self.view(from), from).unwrap() {
+            let through = query::link(self.view(to), to, from).unwrap().received;
+            assert_eq!(self.commit_range(from, RangeChange::DeleteKept { to, through }), Outcome::Done);
         }
     }
 

@@ -60,7 +60,7 @@ pub(super) enum Case {
 }
 
 /// Random numbers that stay the same in every release of every dependency.
-pub(super) struct Dice(u64);
+pub(super) struct Dice(pub(super) u64);
 
 impl Dice {
     pub(super) fn below(&mut self, end: usize) -> usize {
@@ -359,6 +359,7 @@ impl Run {
         self.divided.now_ms += DAY_MS;
         for key in self.divided.keys() {
             self.divided.commit_range(key, RangeChange::ForgetAnswers);
+            self.divided.delete_kept(key);
         }
         for (row_key, _) in self.divided.all().flat_map(|group| group.records.iter()) {
             let row_key = key::parse(row_key).unwrap();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::client::versions_of;
 use super::groups::Groups;
+use super::model::Dice;
 use super::rows::Rows;
 use super::{BUSY, at, forward, names, rename};
 use crate::apply::Applier;
@@ -100,6 +101,7 @@ impl Groups {
     fn settle_messages(&mut self, keys: &[OwnerKey]) {
         self.change_recovery(keys, RecoveryChange::Begin { round: ROUND });
         assert_eq!(self.change_map(MapChange::KeepKeys { round: ROUND, count: keys.len() as u64 - 1 }), Outcome::Done);
+        self.deliver_lost();
         self.deliver_all();
         for &to in keys {
             for (from, link) in query::links(self.view(to), to).unwrap() {
@@ -230,6 +232,42 @@ fn the_ranges_agree_again_whichever_entries_are_discarded() {
             }
             assert!(Rows::check(&groups).referenced_blobs().is_empty());
         }
+    }
+}
+
+/// Returns groups that have only split and merged since their first checkpoint. `g` and `o` need several parcels.
+fn history_of_moves(dice: &mut Dice) -> Groups {
+    let mut groups = Groups::new(true);
+    groups.set(BucketSetting::Versioning(Versioning::Enabled));
+    NAMES.into_iter().for_each(|name| groups.put_blob(name));
+    ["g", "o"].repeat(3).into_iter().for_each(|name| groups.put_inline(name, 128 << 10));
+    groups.keep_checkpoints();
+    for _ in 0..16 {
+        let boundary = dice.pick(&["b", "c", "g", "h", "m", "o", "p", "y"]);
+        let source = groups.holder(boundary).unwrap().bucket;
+        let goal = if dice.one_in(2) { Goal::All } else { at(boundary) };
+        if let Ok(range_move) = groups.begin_move(source, dice.pick(&[Edge::Lower, Edge::Upper]), goal) {
+            groups.run_move(&range_move);
+        }
+    }
+    groups
+}
+
+#[test]
+fn no_old_version_is_lost_with_the_entries_of_moves() {
+    for seed in 0..500 {
+        let mut dice = Dice(seed);
+        let mut groups = history_of_moves(&mut dice);
+        let keys = groups.keys();
+        let versions = groups.stored_versions(&keys);
+        let firsts: Vec<usize> = (0..=dice.below(3)).map(|_| dice.below(groups.checkpoints())).collect();
+        println!("seed {seed}, discarded from the commands {firsts:?} on");
+        groups.discard_entries_of_several(&firsts);
+        groups.settle_messages(&keys);
+        groups.reconcile_bucket(&keys);
+        groups.recount_loans(&keys);
+        assert_eq!(groups.stored_versions(&keys), versions);
+        assert_eq!(Rows::check(&groups).referenced_blobs().len(), NAMES.len());
     }
 }
 

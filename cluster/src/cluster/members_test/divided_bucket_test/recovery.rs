@@ -4,20 +4,24 @@ use std::collections::BTreeSet;
 
 use onggi_types::format::{Level, Record};
 
-use super::{FIRST, Nodes, SMALL, TestBucket, large};
+use super::{ALL, FIRST, Nodes, SMALL, TestBucket, large, three_nodes};
 use crate::client::Route;
-use crate::id::{BucketId, GroupId, UserId};
-use crate::metadata::bucket_range::message::{Message, MessageRecord};
+use crate::error::ErrorKind;
+use crate::id::{BucketId, GroupId, RequestId, UserId};
+use crate::metadata::bucket;
+use crate::metadata::bucket_range::message::{LinkRecord, Message, MessageRecord};
 use crate::metadata::bucket_range::recovery::RecoveryState;
-use crate::metadata::bucket_range::{Edge, Goal, ParcelLimit, RangeChange, RangeMove, query};
+use crate::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeChange, RangeMove, Replaces, query};
 use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::marks::{Mark, MarkChange, MarkSource};
 use crate::metadata::replication::{self, Destination};
+use crate::metadata::view::MetadataView;
 use crate::raft::StoredReplica;
 use crate::recovery::{self, Plan, Takeover};
-use crate::testing::until;
+use crate::testing::{put_object, until};
 
 async fn recover(nodes: &mut Nodes, group: GroupId) {
     recover_at(nodes, group, Level(0)).await;
@@ -48,6 +52,31 @@ async fn recover_at(nodes: &mut Nodes, group: GroupId, level: Level) {
     nodes.run(FIRST).await;
 }
 
+/// Gives the names from `m` on to a new range in one parcel, which nobody delivers yet. The system group is not told.
+async fn send_parcel(bucket: &TestBucket) -> BucketSpace {
+    let home = bucket.home;
+    let target = home.sibling(BucketId::spread(1));
+    let goal = Goal::Boundary("m".to_owned());
+    let range_move = RangeMove { epoch: 1, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
+    let step = RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST };
+    let stepped = bucket.cluster.metadata().commit_range(home.owner, step).await;
+    assert_eq!(stepped.unwrap(), Outcome::MoveStepped { more: false });
+    target
+}
+
+async fn link_to(bucket: &TestBucket, target: BucketSpace) -> LinkRecord {
+    let from = bucket.home.owner;
+    bucket.cluster.metadata().read(Route::Owner(from), move |view| query::link(view, from, target.owner)).await.unwrap()
+}
+
+/// Leaves the records as they are when the target of a parcel has lost it after its acknowledgement.
+async fn lose_parcel(bucket: &TestBucket) -> BucketSpace {
+    let target = send_parcel(bucket).await;
+    let acknowledge = RangeChange::Acknowledge { to: target.owner, through: link_to(bucket, target).await.sent };
+    assert_eq!(bucket.cluster.metadata().commit_range(bucket.home.owner, acknowledge).await.unwrap(), Outcome::Done);
+    target
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let mut nodes = Nodes::bootstrap().await;
@@ -55,18 +84,8 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let home = bucket.home;
     bucket.put("a", &SMALL).await;
     bucket.put("x", &large()).await;
-    // Only the ranges know of this split, as if the system group had lost its entries.
-    let target = home.sibling(BucketId::spread(1));
-    let goal = Goal::Boundary("m".to_owned());
-    let range_move = RangeMove { epoch: 1, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
+    let target = send_parcel(&bucket).await;
     let metadata = bucket.cluster.metadata();
-    let stepped = metadata
-        .commit_range(
-            home.owner,
-            RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST },
-        )
-        .await;
-    assert_eq!(stepped.unwrap(), Outcome::MoveStepped { more: false });
     assert_eq!(metadata.range_map(home).await.unwrap(), None);
     let group = metadata.group_of(home.owner);
     drop(bucket);
@@ -87,6 +106,72 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let blob = bucket.blob_of("x").await;
     bucket.delete("x").await;
     until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parcel_that_its_target_has_lost_is_delivered_again() {
+    let mut nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.put("x", &large()).await;
+    bucket.put("y", &SMALL).await;
+    let target = lose_parcel(&bucket).await;
+    bucket.cluster.metadata().delete_kept(home.owner, target.owner).await.unwrap();
+    let group = bucket.cluster.metadata().group_of(target.owner);
+    drop(bucket);
+
+    recover(&mut nodes, group).await;
+    let bucket = TestBucket { cluster: nodes.on(FIRST).clone(), home };
+    let metadata = bucket.cluster.metadata();
+    until("the cluster is reconciled", async || {
+        metadata.recovery_state(GroupId::SYSTEM).await.unwrap().round > 0 && metadata.check_reconciled().await.is_ok()
+    })
+    .await;
+    assert_eq!(bucket.list("").await.unwrap(), ["x", "y"]);
+    assert_eq!([bucket.get("x").await, bucket.get("y").await], [large(), SMALL.clone()]);
+    until("the parcel is deleted", async || link_to(&bucket, target).await.kept.is_none()).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_message_does_not_overtake_a_parcel_that_its_target_has_lost() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.put("x", &SMALL).await;
+    let target = lose_parcel(&bucket).await;
+    let metadata = bucket.cluster.metadata();
+    let put = OwnerChange::put_object(put_object(target.bucket, "z"));
+    let forward = Forward::new(RequestId([1; 16]), target, &put, Replaces::Any);
+    assert_eq!(metadata.commit_range(home.owner, RangeChange::Forward(forward)).await.unwrap(), Outcome::Done);
+    metadata.deliver_messages(home.owner, target.owner).await.unwrap();
+
+    let read = move |view: &dyn MetadataView| bucket::query::counters(view, target.owner, target.bucket);
+    assert_eq!(metadata.read(Route::Owner(target.owner), read).await.unwrap().objects, 2);
+    drop((bucket, metadata));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parcel_is_kept_until_every_replica_of_its_target_has_it() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_planned_leaders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.put("x", &SMALL).await;
+    nodes.stop(ALL[2]).await;
+    until("the groups have other leaders", async || bucket.list("").await.is_ok()).await;
+    let target = bucket.split("m").await;
+    for node in &ALL[..2] {
+        let deleted = nodes.on(*node).metadata().delete_kept(home.owner, target.owner).await;
+        assert_eq!(deleted.unwrap_err().kind(), ErrorKind::Unavailable);
+    }
+    assert!(link_to(&bucket, target).await.kept_numbers().is_some());
+
+    nodes.run(ALL[2]).await;
+    until("the parcel is deleted", async || link_to(&bucket, target).await.kept.is_none()).await;
+    drop(bucket);
     nodes.stop_all().await;
 }
 
