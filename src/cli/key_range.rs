@@ -16,8 +16,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const WHY_ENDED_EARLY: &str = "this happens if a group is full or unavailable, at a name with very many versions or \
     parts, and at an object that is still in MinIO's files; `onggi admin bucket ranges` shows the boundaries";
 
+const GROUP_UNAVAILABLE: &str =
+    "a group does not answer, so requests for the names in its ranges fail: run `onggi admin cluster status`";
+
 pub async fn list(client: &AdminClient, bucket: &str, json: bool) -> Result<()> {
-    print_ranges(&read_ranges(client, bucket).await?, json)
+    let ranges = read_ranges(client, bucket).await?;
+    print_ranges(&ranges, json)?;
+    let is_available =
+        ranges.ranges.iter().all(|range| range.available) && !ranges.moves.iter().any(|each| each.stalled);
+    ensure!(is_available, "{GROUP_UNAVAILABLE}");
+    Ok(())
 }
 
 pub async fn split(client: &AdminClient, bucket: &str, at: Option<String>, json: bool) -> Result<()> {
@@ -51,9 +59,8 @@ async fn wait(client: &AdminClient, bucket: &str, begun: &KeyRangeMove) -> Resul
     loop {
         tokio::time::sleep(pause).await;
         let ranges = with_retries(0, async || read_ranges(client, bucket).await).await?;
-        if ranges.moves.iter().all(|each| each.id != begun.id) {
-            return Ok(ranges);
-        }
+        let Some(current) = ranges.moves.iter().find(|each| each.id == begun.id) else { return Ok(ranges) };
+        ensure!(!current.stalled, "{GROUP_UNAVAILABLE}");
         pause = pause.mul_f32(1.25).min(PAUSE_MAX);
     }
 }
@@ -72,6 +79,7 @@ fn row(range: &KeyRange, moves: &[KeyRangeMove]) -> Vec<String> {
     let boundary = |name: &str| if name.is_empty() { "-".to_owned() } else { format!("\"{name}\"") };
     let activity = match moves.iter().find(|each| each.source == range.id || each.target == range.id) {
         None => "-".to_owned(),
+        Some(each) if each.stalled => "stalled".to_owned(),
         Some(each) if each.target == range.id => "receiving".to_owned(),
         Some(each) if each.merge => format!("merging, {} moved", each.moved_entries),
         Some(each) => format!("splitting, {} moved", each.moved_entries),
@@ -79,8 +87,8 @@ fn row(range: &KeyRange, moves: &[KeyRangeMove]) -> Vec<String> {
     vec![
         boundary(&range.from),
         boundary(range.to.as_deref().unwrap_or_default()),
-        range.objects.to_string(),
-        output::bytes(range.bytes),
+        range.objects.map_or_else(|| "unavailable".to_owned(), |objects| objects.to_string()),
+        range.bytes.map_or_else(|| "-".to_owned(), output::bytes),
         range.group.to_string(),
         activity,
     ]

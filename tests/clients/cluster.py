@@ -84,17 +84,20 @@ class Member:
         return json.loads(self.admin_text(*arguments, "--json"))
 
     def admin_text(self, *arguments: str) -> str:
+        done = self.run_admin(*arguments)
+        assert done.returncode == 0, f"{arguments}: {done.stderr}"
+        return done.stdout
+
+    def run_admin(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = [
             str(self.binary), "admin", "--endpoint", f"https://127.0.0.1:{self.web_port}", "--data-dir", str(self.data_dir),
             *arguments,
         ]
         try:
-            done = subprocess.run(command, env=self._environment(), capture_output=True, text=True, timeout=MOVE_SECONDS_MAX, check=False)
+            return subprocess.run(command, env=self._environment(), capture_output=True, text=True, timeout=MOVE_SECONDS_MAX, check=False)
         except subprocess.TimeoutExpired as expired:
             where = "" if "status" in arguments else f"\n{self.admin('cluster', 'status')}"
             raise AssertionError(f"{arguments} takes more than {expired.timeout} s{where}\n{self.log_tail()}") from None
-        assert done.returncode == 0, f"{arguments}: {done.stderr}"
-        return done.stdout
 
     def log_tail(self) -> str:
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-40:])

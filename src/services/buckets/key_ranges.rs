@@ -1,24 +1,29 @@
 //! Shows operators the key ranges of any user's bucket, and begins the splits and merges that they ask for
 //! (docs/internals/key-ranges.md). The leader of the source's group then carries out the move.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
-use onggi_cluster::id::{BucketId, GroupId, OwnerKey};
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_cluster::client::ranges::InRange;
+use onggi_cluster::id::{BucketId, GroupId, OwnerKey, UserId};
 use onggi_cluster::metadata::bucket::{self, Counters};
+use onggi_cluster::metadata::bucket_range::map::RangeMapRecord;
 use onggi_cluster::metadata::bucket_range::{self, Edge, Goal, NameRange, RangeMove};
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_cluster::{MetadataClient, Route};
+use onggi_cluster::{ErrorKind as ClusterErrorKind, MetadataClient, Route};
 
 use crate::access::credential_check::CredentialCheck;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::name::{BucketName, ObjectKey};
 
 /// How long `divided_buckets` waits for the name of a bucket that is not spread, which only the bucket's group has.
 const NAME_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How many groups are asked at once while some do not answer.
+const GROUPS_AT_ONCE: usize = 32;
 
 #[derive(Clone)]
 pub struct KeyRangeService {
@@ -31,6 +36,15 @@ pub struct RangeLayout {
     /// The ranges that hold any names, in the order of their names.
     pub ranges: Vec<RangeSummary>,
     pub moves: Vec<RangeMove>,
+    /// The ranges that are missing from `ranges`, because their groups did not answer.
+    pub unavailable: Vec<UnavailableRange>,
+}
+
+pub struct UnavailableRange {
+    pub id: BucketId,
+    /// The names as of the last finished move. The target of a split has none.
+    pub names: Option<NameRange>,
+    pub group: GroupId,
 }
 
 pub struct RangeSummary {
@@ -61,6 +75,16 @@ impl RangeSummary {
 type Plan = (BucketId, Edge, Goal);
 
 impl RangeLayout {
+    fn new(
+        home: BucketSpace,
+        mut ranges: Vec<RangeSummary>,
+        moves: Vec<RangeMove>,
+        unavailable: Vec<UnavailableRange>,
+    ) -> Self {
+        ranges.sort_by(|one, other| one.names.from.cmp(&other.names.from));
+        Self { home, ranges, moves, unavailable }
+    }
+
     fn is_moving(&self, range: &RangeSummary) -> bool {
         self.moves.iter().any(|each| each.source == range.id || each.target == range.id)
     }
@@ -105,28 +129,76 @@ impl KeyRangeService {
     /// Returns the ranges of a bucket. They show the result of every move that is no longer listed.
     pub async fn layout(&self, name: &BucketName) -> Result<RangeLayout> {
         let home = self.home(name).await?;
+        match self.complete_layout(home).await {
+            Err(error) if error.kind() == ErrorKind::Unavailable => self.available_layout(home).await,
+            result => result,
+        }
+    }
+
+    async fn complete_layout(&self, home: BucketSpace) -> Result<RangeLayout> {
         let moves = self.client.range_map(home).await?.map(|map| map.moves).unwrap_or_default();
         let read = self.client.read_ranges(home, |view, owner, record| bucket::query::counters(view, owner, record.id));
         let all = read.await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
-        let mut ranges = Vec::new();
-        for range in all.ranges {
-            let Some(names) = range.names() else { continue };
-            let moving = range.bucket.range.as_ref().and_then(|state| state.moving.as_ref());
-            ranges.push(RangeSummary {
-                id: range.bucket.id,
-                names,
-                counters: range.found,
-                group: self.client.group_of(range.owner),
-                moved_entries: moving.map_or(0, |moving| moving.moved_entries),
-            });
+        let summaries = all.ranges.into_iter().filter_map(|range| self.summary(range));
+        Ok(RangeLayout::new(home, summaries.collect(), moves, Vec::new()))
+    }
+
+    /// Reads the ranges whose groups answer, and takes the names of the others from the map.
+    async fn available_layout(&self, home: BucketSpace) -> Result<RangeLayout> {
+        let map = self.client.range_map(home).await?.unwrap_or_else(|| RangeMapRecord::whole(home.bucket));
+        let mut by_group = BTreeMap::<GroupId, Vec<BucketSpace>>::new();
+        for range in map.ids().into_iter().map(|id| home.sibling(id)) {
+            by_group.entry(self.client.group_of(range.owner)).or_default().push(range);
         }
-        ranges.sort_by(|one, other| one.names.from.cmp(&other.names.from));
-        Ok(RangeLayout { home, ranges, moves })
+        let reads: Vec<_> = by_group.values().map(|ranges| self.read_in_group(ranges)).collect();
+        let answers: Vec<_> = stream::iter(reads).buffered(GROUPS_AT_ONCE).try_collect().await?;
+        let mut summaries = Vec::new();
+        let mut unavailable = Vec::new();
+        for ((group, ranges), answer) in by_group.into_iter().zip(answers) {
+            if let Some(answer) = answer {
+                summaries.extend(answer);
+                continue;
+            }
+            for id in ranges.into_iter().map(|range| range.bucket) {
+                let names = map.position(id).map(|position| map.names(position));
+                unavailable.push(UnavailableRange { id, names, group });
+            }
+        }
+        Ok(RangeLayout::new(home, summaries, map.moves, unavailable))
+    }
+
+    /// Returns `None` if the group of these ranges does not answer.
+    async fn read_in_group(&self, ranges: &[BucketSpace]) -> Result<Option<Vec<RangeSummary>>> {
+        let mut summaries = Vec::new();
+        for &BucketSpace { owner, bucket } in ranges {
+            let read = move |view: &dyn MetadataView| {
+                Ok((bucket::query::bucket_by_id(view, owner, bucket)?, bucket::query::counters(view, owner, bucket)?))
+            };
+            match self.client.read(Route::Owner(owner), read).await {
+                Ok((Some(bucket), found)) => summaries.extend(self.summary(InRange { owner, bucket, found })),
+                Ok((None, _)) => {}
+                Err(error) if error.kind() == ClusterErrorKind::Unavailable => return Ok(None),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Some(summaries))
+    }
+
+    /// Returns `None` if the range holds no names.
+    fn summary(&self, range: InRange<Counters>) -> Option<RangeSummary> {
+        let moving = range.bucket.range.as_ref().and_then(|state| state.moving.as_ref());
+        Some(RangeSummary {
+            id: range.bucket.id,
+            names: range.names()?,
+            counters: range.found,
+            group: self.client.group_of(range.owner),
+            moved_entries: moving.map_or(0, |moving| moving.moved_entries),
+        })
     }
 
     /// Begins to move the names from `at` on into a new range. Without `at`, it halves the largest range.
     pub async fn split(&self, check: &CredentialCheck, name: &BucketName, at: Option<&ObjectKey>) -> Result<RangeMove> {
-        let layout = self.layout(name).await?;
+        let layout = self.complete_layout(self.home(name).await?).await?;
         let plan = match at {
             Some(at) => layout.plan_split_at(at.as_str()),
             None => layout.plan_halving(),
@@ -136,7 +208,7 @@ impl KeyRangeService {
 
     /// Begins to merge the two ranges that meet at `boundary`.
     pub async fn merge(&self, check: &CredentialCheck, name: &BucketName, boundary: &str) -> Result<RangeMove> {
-        let layout = self.layout(name).await?;
+        let layout = self.complete_layout(self.home(name).await?).await?;
         self.begin(check, layout.home, layout.plan_merge(boundary).map_err(Error::Refused)?).await
     }
 
@@ -170,9 +242,35 @@ impl KeyRangeService {
         let text = name.as_str().to_owned();
         let named = self.client.read(Route::System, move |view| bucket::query::bucket_name(view, &text)).await?;
         let named = named.filter(|named| !named.pending).ok_or(Error::Refused(Refusal::NoSuchBucket))?;
-        let found = self.client.find_bucket(named.owner, name.as_str()).await?;
-        let (owner, record) = found.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
-        Ok(BucketSpace::new(owner, record.id))
+        if let Some(spread) = named.spread {
+            return Ok(BucketSpace::for_user(named.owner, spread));
+        }
+        match self.client.find_bucket(named.owner, name.as_str()).await {
+            Ok(Some((owner, record))) => Ok(BucketSpace::new(owner, record.id)),
+            Ok(None) => Err(Error::Refused(Refusal::NoSuchBucket)),
+            Err(error) => self.home_by_other_ranges(named.owner, name).await?.ok_or_else(|| error.into()),
+        }
+    }
+
+    /// Finds a divided bucket that is not spread while its home, which has the id for its name, does not answer.
+    async fn home_by_other_ranges(&self, user: UserId, name: &BucketName) -> Result<Option<BucketSpace>> {
+        let mut failed_groups = vec![self.client.group_of(user.owner_key())];
+        let maps = self.client.read(Route::System, bucket_range::query::maps).await?;
+        for (_, home, map) in maps.into_iter().filter(|(owner, home, _)| *owner == user && !home.is_spread()) {
+            for range in map.ids().into_iter().map(|id| BucketSpace::for_user(user, id)) {
+                let group = self.client.group_of(range.owner);
+                if failed_groups.contains(&group) {
+                    continue;
+                }
+                match self.client.bucket_record(range).await {
+                    Ok(Some(record)) if record.name == name.as_str() => return Ok(Some(range.sibling(home))),
+                    Ok(Some(_)) => break,
+                    Ok(None) => {}
+                    Err(_) => failed_groups.push(group),
+                }
+            }
+        }
+        Ok(None)
     }
 
     async fn begin(&self, check: &CredentialCheck, home: BucketSpace, (source, edge, goal): Plan) -> Result<RangeMove> {

@@ -3,9 +3,9 @@
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
-use onggi_cluster::metadata::bucket_range::{Goal, RangeMove};
+use onggi_cluster::metadata::bucket_range::{Goal, NameRange, RangeMove};
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_services::buckets::key_ranges::RangeSummary;
+use onggi_services::buckets::key_ranges::{RangeSummary, UnavailableRange};
 use onggi_services::{BucketName, Error, ObjectKey, Principal};
 use onggi_web_middleware::routes;
 
@@ -35,16 +35,38 @@ pub async fn list_key_ranges(State(api): State<AdminApi>, Path(name): Path<Strin
         home: range.id == layout.home.bucket,
         from: range.names.from.clone(),
         to: range.names.to.clone(),
-        objects: range.counters.objects,
-        entries: range.entries(),
-        bytes: range.counters.bytes,
+        available: true,
+        objects: Some(range.counters.objects),
+        entries: Some(range.entries()),
+        bytes: Some(range.counters.bytes),
         group: range.group.0,
+    };
+    let describe_unavailable = |range: &UnavailableRange| {
+        let NameRange { from, to } = range.names.clone()?;
+        Some(KeyRange {
+            id: range.id.0,
+            home: range.id == layout.home.bucket,
+            from,
+            to,
+            available: false,
+            objects: None,
+            entries: None,
+            bytes: None,
+            group: range.group.0,
+        })
     };
     let with_progress = |range_move: &RangeMove| {
         let source = layout.ranges.iter().find(|range| range.id == range_move.source);
-        describe_move(range_move, source.map_or(0, |source| source.moved_entries))
+        let takes_part = |range: &UnavailableRange| range.id == range_move.source || range.id == range_move.target;
+        KeyRangeMove {
+            moved_entries: source.map_or(0, |source| source.moved_entries),
+            stalled: layout.unavailable.iter().any(takes_part),
+            ..describe_move(range_move)
+        }
     };
-    let ranges = layout.ranges.iter().map(describe_range).collect();
+    let mut ranges: Vec<KeyRange> = layout.ranges.iter().map(describe_range).collect();
+    ranges.extend(layout.unavailable.iter().filter_map(describe_unavailable));
+    ranges.sort_by(|one, other| one.from.cmp(&other.from));
     Ok(Json(KeyRanges { ranges, moves: layout.moves.iter().map(with_progress).collect() }))
 }
 
@@ -104,18 +126,19 @@ fn divisible_bucket(name: &str) -> Result<BucketName> {
 /// `impossible` explains why the bucket has no such move.
 fn begun(result: onggi_services::Result<RangeMove>, impossible: &str) -> Result<Json<KeyRangeMove>> {
     match result {
-        Ok(range_move) => Ok(Json(describe_move(&range_move, 0))),
+        Ok(range_move) => Ok(Json(describe_move(&range_move))),
         Err(Error::Refused(Refusal::InvalidMove)) => Err(AdminError::invalid(impossible.to_owned())),
         Err(error) => Err(error.into()),
     }
 }
 
-fn describe_move(range_move: &RangeMove, moved_entries: u64) -> KeyRangeMove {
+fn describe_move(range_move: &RangeMove) -> KeyRangeMove {
     KeyRangeMove {
         id: range_move.epoch,
         merge: range_move.goal == Goal::All,
         source: range_move.source.0,
         target: range_move.target.0,
-        moved_entries,
+        moved_entries: 0,
+        stalled: false,
     }
 }

@@ -27,12 +27,18 @@ pub struct KeyRange {
     /// The first name that no longer belongs to the range, or null for the last range.
     #[schema(required)]
     pub to: Option<String>,
+    /// Whether the range's group has answered. If not, the numbers are null, and the boundaries are those after the last
+    /// finished split or merge.
+    pub available: bool,
     /// The number of objects.
-    pub objects: u64,
+    #[schema(required)]
+    pub objects: Option<u64>,
     /// The number of object versions, delete markers and uploads.
-    pub entries: u64,
+    #[schema(required)]
+    pub entries: Option<u64>,
     /// The size of all versions, and of the parts of unfinished uploads.
-    pub bytes: u64,
+    #[schema(required)]
+    pub bytes: Option<u64>,
     /// The ID of the group that holds the range.
     pub group: u32,
 }
@@ -50,6 +56,9 @@ pub struct KeyRangeMove {
     pub target: u64,
     /// The number of object versions, delete markers and uploads that have moved so far.
     pub moved_entries: u64,
+    /// Whether the group of the source or of the target does not answer. The names that have moved may then be in no
+    /// listed range, or in two.
+    pub stalled: bool,
 }
 
 /// Where to split a bucket.
