@@ -68,6 +68,7 @@ struct Nodes {
     newest_level: Level,
     raft: RaftOptions,
     spread_buckets: SpreadBuckets,
+    range_entries_max: u64,
 }
 
 impl Nodes {
@@ -88,10 +89,19 @@ impl Nodes {
         let running = BTreeMap::new();
         let faults = BTreeMap::new();
         let raft = RaftOptions { start_timeout: WAIT_MAX, ..RaftOptions::default() };
-        // Most tests write under the keys of users.
-        let spread_buckets = SpreadBuckets::Never;
-        let mut nodes =
-            Self { network, directories, running, faults, authority, gone_after, newest_level, raft, spread_buckets };
+        let mut nodes = Self {
+            network,
+            directories,
+            running,
+            faults,
+            authority,
+            gone_after,
+            newest_level,
+            raft,
+            // Most tests write under the keys of users, and choose the key ranges themselves.
+            spread_buckets: SpreadBuckets::Never,
+            range_entries_max: 0,
+        };
         nodes.run(FIRST).await;
         initialize(nodes.on(FIRST)).await;
         let membership = nodes.on(FIRST).membership().expect("is a member");
@@ -132,8 +142,8 @@ impl Nodes {
             newest_level: self.newest_level,
             groups: 4,
             spread_buckets: self.spread_buckets,
-            // These tests choose the key ranges themselves.
-            range_entries_max: 0,
+            range_entries_max: self.range_entries_max,
+            range_check_interval: Duration::from_millis(100),
             gone_after: self.gone_after,
             // Some tests need a second node that holds nothing, however slowly they run.
             mirror_after: Duration::from_secs(60 * 60),

@@ -43,6 +43,10 @@ pub(crate) use policy::RangeLimits;
 
 const RANGES_LEVEL: Level = Level(4);
 
+/// A range that keeps more messages begins no move, which limits the space that they take while a replica is down. A
+/// parcel counts as two, with its settings.
+const KEPT_MESSAGES_MAX: u64 = 64;
+
 /// The pause after a walk over the keys of a group, for each key. It keeps a group with a million users from being read
 /// all the time.
 const WALK_PAUSE_PER_KEY: Duration = Duration::from_micros(200);
@@ -189,6 +193,11 @@ impl RangeBalancer {
         Ok(())
     }
 
+    async fn kept_messages(&self, owner: OwnerKey) -> Result<u64> {
+        let links = self.parts.metadata.read(Route::Owner(owner), move |view| query::links(view, owner)).await?;
+        Ok(links.iter().filter_map(|(_, link)| link.kept).map(|kept| kept.last - kept.first + 1).sum())
+    }
+
     async fn move_if_due(
         &self,
         check: &mut Check,
@@ -210,6 +219,9 @@ impl RangeBalancer {
         let position = map.position(range.space.bucket).filter(|position| map.names(*position) == range.names);
         let Some(position) = position else { return Ok(()) };
         if map.is_moving(range.space.bucket) || map.moves.len() >= MOVES_MAX {
+            return Ok(());
+        }
+        if self.kept_messages(range.space.owner).await? > KEPT_MESSAGES_MAX {
             return Ok(());
         }
         if map.ids().len() >= RANGES_MAX && action != Some(Action::Merge) {

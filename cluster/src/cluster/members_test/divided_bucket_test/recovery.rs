@@ -175,6 +175,33 @@ async fn a_parcel_is_kept_until_every_replica_of_its_target_has_it() {
     nodes.stop_all().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_range_that_keeps_many_parcels_is_split_only_after_they_are_deleted() {
+    let mut nodes = three_nodes().await;
+    nodes.range_entries_max = 10;
+    for node in ALL {
+        nodes.stop(node).await;
+    }
+    nodes.run_all(&ALL[..2]).await;
+    let bucket = TestBucket::create(&nodes).await;
+    let upper = bucket.split("x").await;
+    for number in (10..42).rev() {
+        bucket.split(&format!("m{number}")).await;
+    }
+    for prefix in ["a", "y"] {
+        for number in 10..25 {
+            bucket.put(&format!("{prefix}{number}"), &SMALL).await;
+        }
+    }
+    until("the other range is split", async || bucket.find("y24").await.space() != upper).await;
+    assert_eq!(bucket.find("a24").await.space(), bucket.home);
+
+    nodes.run(ALL[2]).await;
+    until("the home is split", async || bucket.find("a24").await.space() != bucket.home).await;
+    drop(bucket);
+    nodes.stop_all().await;
+}
+
 /// The marks survive in the home, whichever range has lost versions.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_regions_see_a_rollback_of_a_divided_bucket_after_a_recovery() {
