@@ -15,6 +15,7 @@ mod bucket_list;
 mod bucket_state;
 mod classes;
 mod delivery;
+mod large_transfer;
 mod marker;
 pub(crate) mod offsite;
 mod opaque;
