@@ -1,6 +1,7 @@
-//! Finds the blobs that a backup does not need: those on a tier of which a restored version has a local copy.
+//! Finds the blobs that a backup does not need, because a restored version has its bytes both on a tier and in a local copy.
+//! The backup takes the copy, and the bytes on the tier only if the copy cannot be read.
 //!
-//! Invariant: a blob is left out only if no record reads it, and the backup has every copy that stands for it.
+//! Invariant: a blob is left out only if every record that refers to it has the same bytes elsewhere in the backup.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -51,10 +52,7 @@ impl References {
             (Key::Bucket(space, BucketKey::Part { upload, .. }), &[Body::Blob(blob)]) => {
                 self.parts.entry(Body::Parts(space, upload)).or_default().push(blob);
             }
-            (_, &[content, archived]) if is_restored => {
-                self.read.insert(content);
-                self.restored.push((content, archived));
-            }
+            (_, &[content, archived]) if is_restored => self.restored.push((content, archived)),
             _ => self.read.extend(&bodies),
         }
         Ok(())
@@ -71,10 +69,14 @@ impl References {
     fn unneeded(mut self, unreadable: &HashSet<String>) -> BTreeSet<String> {
         let mut unread = BTreeSet::new();
         for (content, archived) in std::mem::take(&mut self.restored) {
-            if self.names(content).iter().any(|name| unreadable.contains(name)) {
-                self.read.insert(archived);
-            }
-            unread.insert(archived);
+            let is_lost = |body| self.names(body).iter().any(|name| unreadable.contains(name));
+            let needed = match (is_lost(content), is_lost(archived)) {
+                (false, _) => &[content][..],
+                (true, false) => &[archived],
+                (true, true) => &[content, archived],
+            };
+            self.read.extend(needed);
+            unread.extend([content, archived]);
         }
         unread.retain(|body| !self.read.contains(body));
         let mut unneeded: BTreeSet<String> = unread.iter().flat_map(|body| self.names(*body)).collect();
@@ -101,7 +103,7 @@ pub fn has_restored_version(rows: &[StoredRow]) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the names of the blobs that these packs, which are all packs of a user, have only as archived content.
+/// Returns the names of the blobs that a backup with these packs, which are all packs of a user, can leave out.
 /// `unreadable` names the blobs that the cluster could not deliver.
 pub async fn unneeded_blobs(
     repository: &Repository,

@@ -242,7 +242,7 @@ impl Job<'_> {
                 });
             }
             copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
-            unreadable = failed;
+            unreadable.extend(failed);
         }
         Err(anyhow::anyhow!(
             "objects are replaced faster than they are copied, and the disks are too full to keep the old ones: free some space, or try again later"

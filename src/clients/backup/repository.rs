@@ -65,7 +65,7 @@ pub struct UserPacks {
     pub packs: Vec<String>,
     /// Blobs that the cluster could not read.
     pub lost: Vec<String>,
-    /// Blobs of tiers that were not copied, because the backup has the restored copies of their versions.
+    /// Blobs of restored versions that are left out: those on the tier, or those of the copy if that could not be read.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub archived: BTreeSet<String>,
     /// The number of external bodies that were not copied into the cluster yet.
