@@ -10,7 +10,7 @@ import requests
 
 from faulty_proxy import Fault
 from payload import MIB, payload
-from remotes import Place, admin, try_admin
+from remotes import Place, Remote, admin, try_admin
 from test_backup import backup, successor
 from test_expiry import HOUR, LIBRARY
 from test_minio_freeing import small_disk  # noqa: F401
@@ -213,16 +213,22 @@ def test_a_damaged_restored_copy_does_not_cost_the_tier_its_blob(new_tier, endin
     forgive_errors(server)
 
 
-def test_an_object_whose_restored_copy_is_damaged_is_read_from_its_tier_and_is_not_lost(new_tier):  # noqa: F811
-    tier = new_tier("minio")
-    server, here, there = tier.server, Place.create(tier.server.endpoint), tier.remote.place
+def restore_and_damage_two(tier, here):
+    """Writes a whole object and one in parts, and damages the ends of their restored copies. Returns their bodies."""
     bodies = {"whole": payload(3 * MIB, 1), "parts": payload(8 * MIB, 2)}
     here.put("whole", bodies["whole"], StorageClass=COLD)
     here.put_in_parts("parts", bodies["parts"], StorageClass=COLD)
     tier.wait_for_blobs(3)
     for key, body in bodies.items():
         restore_for_days(here, key)
-        damage_local_copy(server, body[-MIB // 2 :])
+        damage_local_copy(tier.server, body[-MIB // 2 :])
+    return bodies
+
+
+def test_an_object_whose_restored_copy_is_damaged_is_read_from_its_tier_and_is_not_lost(new_tier):  # noqa: F811
+    tier = new_tier("minio")
+    server, here, there = tier.server, Place.create(tier.server.endpoint), tier.remote.place
+    bodies = restore_and_damage_two(tier, here)
     for key, body in bodies.items():
         assert here.get(key) == body
         assert here.get(key, Range=f"bytes={MIB + 1}-") == body[MIB + 1 :]
@@ -232,6 +238,53 @@ def test_an_object_whose_restored_copy_is_damaged_is_read_from_its_tier_and_is_n
         there.delete(blob)
     assert sorted(item["name"] for item in admin(server, "lost", "list")["lost"]) == sorted(bodies)
     forgive_errors(server)
+
+
+def test_an_object_whose_restored_copy_is_damaged_is_replicated_and_mirrored_from_its_tier(new_tier, stack, other_store):  # noqa: F811
+    tier = new_tier("minio")
+    server, here, replica = tier.server, Place.create(tier.server.endpoint), Place.create(tier.server.endpoint)
+    for place in (here, replica):
+        place.s3.put_bucket_versioning(Bucket=place.bucket, VersioningConfiguration={"Status": "Enabled"})
+    bodies = restore_and_damage_two(tier, here)
+    # The bytes for a divided bucket are read and sent, as for another region.
+    admin(server, "bucket", "split", replica.bucket, "--at", "t")
+    rule = {
+        "Priority": 0, "Status": "Enabled", "Filter": {}, "DeleteMarkerReplication": {"Status": "Enabled"},
+        "ExistingObjectReplication": {"Status": "Enabled"},
+        "Destination": {"Bucket": f"arn:aws:s3:::{replica.bucket}", "StorageClass": "STANDARD"},
+    }  # fmt: skip
+    role = "arn:aws:iam::000000000001:role/service-role/replication"
+    here.s3.put_bucket_replication(Bucket=here.bucket, ReplicationConfiguration={"Role": role, "Rules": [rule]})
+    mirror = Remote.add(stack, server, other_store("minio"))
+    admin(server, "remote", "mirror", here.bucket, mirror.name)
+    for place in (replica, mirror.place):
+        wait_until("the objects have arrived", lambda place=place: sorted(place.list_keys()) == sorted(bodies))
+        assert {key: place.get(key) for key in bodies} == bodies
+    forgive_errors(server)
+
+
+def test_a_backup_takes_an_object_from_its_tier_if_the_restored_copy_is_damaged(new_tier, stack, tmp_path):  # noqa: F811
+    tier = new_tier("minio")
+    server, here, place = tier.server, Place.create(tier.server.endpoint), tmp_path / "backups"
+    bodies = restore_and_damage_two(tier, here)
+    backup(server, "create", place)
+    backup(server, "check", place)
+    other = successor(stack, tmp_path / "restored", server, *SETTINGS)
+    backup(other, "restore", place)
+    restored = Place(other.endpoint, here.bucket)
+    assert admin(other, "lost", "list")["lost"] == []
+    for key, body in bodies.items():
+        assert restored.get(key) == body
+        restored.s3.restore_object(**restored.name(key), RestoreRequest={"Days": 1})
+        wait_until("the copy has expired", lambda key=key: "Restore" not in restored.head(key))
+        assert restored.get(key) == body
+
+    for blob in blobs_on(tier.remote.place):
+        tier.remote.place.delete(blob)
+    failed = try_admin(server, "backup", "create", tmp_path / "later")
+    assert failed.returncode == 1 and all(key in failed.stdout + failed.stderr for key in bodies), failed
+    forgive_errors(server)
+    forgive_errors(other)
 
 
 @pytest.mark.parametrize("new_class", ["STANDARD", COLD])

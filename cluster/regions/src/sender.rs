@@ -14,6 +14,7 @@
 mod bucket_list;
 mod bucket_state;
 mod classes;
+mod content;
 mod delivery;
 mod large_transfer;
 mod marker;

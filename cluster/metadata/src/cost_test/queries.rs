@@ -272,6 +272,7 @@ fn measure_buckets(bed: &mut Bed) {
         replication::mirror::destinations_with_records(view, main);
         Source::read(view, owner, MAIN, &row);
         source::parts(view, owner, &Content::Empty);
+        source::fallbacks(view, owner, &any());
         object::external::query::body(view, owner, &any());
         object::external::query::page(view, main, None, PAGE);
         object::external::query::of_version(view, main, &key, any(), PAGE);

@@ -1,12 +1,14 @@
 //! The current state of a version, with everything that is needed to send it.
 //! Cost: linear in the parts of the version.
 
+use std::collections::BTreeMap;
+
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, OwnerKey, VersionId};
+use crate::id::{BlobId, BucketId, OwnerKey, VersionId};
 use crate::named_key::SealedKey;
 use crate::object::alias::VersionAlias;
 use crate::object::command::VersionSelector;
-use crate::object::{self, Content, StorageClass, VersionKind};
+use crate::object::{self, Content, StorageClass, VersionKind, VersionRecord};
 use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags, ReplicationState};
 use crate::upload::{self, PartRecord};
 use crate::view::MetadataView;
@@ -28,6 +30,7 @@ pub struct SourceVersion {
     pub content: Content,
     /// Parts of a completed multipart upload, in order.
     pub parts: Vec<PartRecord>,
+    pub fallbacks: Fallbacks,
     /// Set if the content is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub alias: Option<VersionAlias>,
@@ -37,6 +40,9 @@ pub struct SourceVersion {
     pub is_replica: bool,
     pub class: StorageClass,
 }
+
+/// For each blob of a restored copy, the same bytes on its tier.
+pub type Fallbacks = BTreeMap<BlobId, Content>;
 
 impl Source {
     /// Reads what an outbox row has to send. Returns `None` if the version was permanently deleted.
@@ -55,6 +61,7 @@ impl Source {
         let Some((version, _)) = found else {
             return Ok(None);
         };
+        let fallbacks = fallbacks(view, owner, &version)?;
         let alias = version.options.alias();
         let class = version.options.storage_class;
         let has_origin = version.options.origin.is_some();
@@ -85,6 +92,7 @@ impl Source {
             replica,
             content,
             parts,
+            fallbacks,
             sealed_key,
             alias,
             has_origin,
@@ -111,4 +119,23 @@ pub fn parts(view: &dyn MetadataView, owner: OwnerKey, content: &Content) -> Res
     } else {
         Ok(parts)
     }
+}
+
+/// Returns nothing unless the version has a restored copy.
+pub fn fallbacks(view: &dyn MetadataView, owner: OwnerKey, version: &VersionRecord) -> Result<Fallbacks> {
+    let (VersionKind::Object(object), Some(archived)) = (&version.kind, version.fallback()) else {
+        return Ok(Fallbacks::new());
+    };
+    let pieces = |content: &Content| -> Result<Vec<Content>> {
+        match content {
+            Content::Parts { .. } => Ok(parts(view, owner, content)?.into_iter().map(|part| part.content).collect()),
+            whole => Ok(vec![whole.clone()]),
+        }
+    };
+    let pairs = pieces(&object.content)?.into_iter().zip(pieces(archived)?);
+    let by_blob = |(copy, archived)| match copy {
+        Content::Blob { blob, .. } if copy != archived => Some((blob, archived)),
+        _ => None,
+    };
+    Ok(pairs.filter_map(by_blob).collect())
 }

@@ -27,6 +27,7 @@ use crate::link::{RegionCall, RegionMethod};
 use crate::message::{PutVersions, SentVersion, Target, VersionsPut};
 use crate::ranges::is_divided;
 use crate::receiver::{ReplicaEncryption, VersionReceiver};
+use crate::sender::content::{Section, is_lost};
 use crate::sender::large_transfer::LargeTransfer;
 use crate::sender::opaque::verified_md5;
 use crate::sender::tasks::run_concurrently;
@@ -368,9 +369,10 @@ impl Delivery<'_> {
         bytes: u64,
         range: Range<u64>,
     ) -> ContentStream {
-        let Some(sealed_key) = &source.sealed_key else { return self.sender.data.read(content, bytes, range) };
+        let section = Section::new(content, &source.fallbacks, bytes, range);
+        let Some(sealed_key) = &source.sealed_key else { return section.read(&self.sender.data, None) };
         match self.sender.keys.open(sealed_key).await {
-            Ok(key) => self.sender.data.read_with(Some(&key), content, bytes, range),
+            Ok(key) => section.read(&self.sender.data, Some(&key)),
             Err(fault) => Box::pin(futures::stream::iter([Err(fault.into_error(ErrorKind::NotFound))])),
         }
     }
@@ -430,9 +432,4 @@ pub fn replica_with_etag(source: &SourceVersion, recompute: impl FnOnce(ETag) ->
         object.etag = recompute(object.etag);
     }
     replica
-}
-
-/// Returns whether content is lost in this cluster. The cause then is the version, not the destination.
-pub fn is_lost(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::NotFound)
 }

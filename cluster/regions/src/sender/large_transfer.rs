@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use crate::link::{RegionBody, RegionCall, RegionMethod};
 use crate::message::{FinishVersion, OfferVersion, PieceStored, PutPiece, VersionOffered};
-use crate::sender::delivery::{Delivery, DeliveryResult, is_lost, replica_with_etag};
+use crate::sender::content::is_lost;
+use crate::sender::delivery::{Delivery, DeliveryResult, replica_with_etag};
 use crate::sender::opaque::verified_md5;
 use crate::sender::rows::TURN;
 use crate::sender::tasks::run_concurrently;

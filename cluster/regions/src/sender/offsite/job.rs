@@ -17,7 +17,7 @@ use onggi_metadata::upload::PartRecord;
 use onggi_metadata::view::{MetadataView, record};
 use onggi_metadata::{bucket, bucket_range};
 
-use crate::sender::delivery::is_lost;
+use crate::sender::content::is_lost;
 use crate::sender::offsite::object::{
     Found, Likeness, Mirrored, find, is_listed, may_be_rewritten, namesake, stamp_of,
 };
@@ -103,6 +103,7 @@ struct KeyState {
     changes: Option<MirrorKeyRecord>,
     wanted: Wanted,
     parts: Vec<PartRecord>,
+    fallbacks: source::Fallbacks,
     upload: Option<MirrorUploadRecord>,
 }
 
@@ -265,7 +266,7 @@ impl Job {
             if contents().any(|content| content.left_out().is_some()) {
                 return Err(Failure::Hopeless(LEFT_OUT));
             }
-            let transfer = Transfer::new(self, store, wanted, &state.parts).await?;
+            let transfer = Transfer::new(self, store, wanted, &state.parts, &state.fallbacks).await?;
             let sending = transfer.send(existing.as_deref(), state.upload.as_ref()).boxed();
             sender.unless_tier_is_down(bucket, &tiers, sending).await.ok_or(Failure::Waiting(TIER_IS_DOWN))??;
             if may_be_rewritten(key) && !is_listed(store, key).await? {
@@ -357,6 +358,7 @@ impl Job {
                 changes: record(view, &space.mirror_key(id, &key))?,
                 wanted: mirror::wanted(view, space, &rules, id, &key)?,
                 parts: Vec::new(),
+                fallbacks: source::Fallbacks::new(),
                 upload: record(view, &space.mirror_upload(id, &key))?,
             };
             for number in numbers.iter().copied() {
@@ -369,7 +371,9 @@ impl Job {
                 }
             }
             if !is_check && let Some(wanted) = state.object() {
+                let fallbacks = source::fallbacks(view, space.owner, wanted.version)?;
                 state.parts = source::parts(view, space.owner, &wanted.object.content)?;
+                state.fallbacks = fallbacks;
             }
             Ok(Some(state))
         };

@@ -14,11 +14,12 @@ use onggi_cluster::data::{ContentStream, DataKey};
 use onggi_cluster::remote::{
     KeyChange, PutOptions, RemoteBody, RemoteErrorKind, RemoteHead, RemotePart, RemoteResult, RemoteStore,
 };
-use onggi_metadata::object::Content;
 use onggi_metadata::replication::mirror::{MirrorResult, MirrorUploadRecord};
+use onggi_metadata::replication::source::Fallbacks;
 use onggi_metadata::upload::PartRecord;
 use tokio::sync::SemaphorePermit;
 
+use crate::sender::content::Section;
 use crate::sender::offsite::BUFFERED_BYTES_MAX;
 use crate::sender::offsite::job::{Failure, Job};
 use crate::sender::offsite::object::{Found, Mirrored, find, has_dot_segment};
@@ -39,6 +40,7 @@ pub struct Transfer<'a> {
     wanted: Mirrored<'a>,
     /// The parts in which the object is stored here. Those at the remote have other boundaries.
     parts: &'a [PartRecord],
+    fallbacks: &'a Fallbacks,
     named_key: Option<Arc<DataKey>>,
 }
 
@@ -48,6 +50,7 @@ impl<'a> Transfer<'a> {
         store: &'a dyn RemoteStore,
         wanted: Mirrored<'a>,
         parts: &'a [PartRecord],
+        fallbacks: &'a Fallbacks,
     ) -> Result<Self, Failure> {
         let named_key = match &wanted.version.options.sealed_key {
             Some(sealed_key) => {
@@ -56,7 +59,7 @@ impl<'a> Transfer<'a> {
             }
             None => None,
         };
-        Ok(Self { job, store, wanted, parts, named_key })
+        Ok(Self { job, store, wanted, parts, fallbacks, named_key })
     }
 
     /// `existing` is what the remote has under the key, and `recorded` the upload that an earlier job has left.
@@ -218,22 +221,19 @@ impl<'a> Transfer<'a> {
     fn read(&self, range: &Range<u64>) -> ContentStream {
         let object = self.wanted.object;
         let whole = self.parts.is_empty().then_some((&object.content, object.bytes));
-        let mut sections: Vec<(Content, u64, Range<u64>)> = Vec::new();
+        let mut sections = Vec::new();
         let mut start = 0;
         for (content, bytes) in self.parts.iter().map(|part| (&part.content, part.bytes)).chain(whole) {
             let from = range.start.max(start);
             let to = range.end.min(start + bytes);
             if from < to {
-                sections.push((content.clone(), bytes, from - start..to - start));
+                sections.push(Section::new(content, self.fallbacks, bytes, from - start..to - start));
             }
             start += bytes;
         }
         let data = self.job.target.offsite.sender.data.clone();
         let named_key = self.named_key.clone();
-        Box::pin(stream::iter(sections).flat_map(move |(content, bytes, range)| match named_key.as_deref() {
-            Some(key) => data.read_with(Some(key), &content, bytes, range),
-            None => data.read(&content, bytes, range),
-        }))
+        Box::pin(stream::iter(sections).flat_map(move |section| section.read(&data, named_key.as_deref())))
     }
 }
 
