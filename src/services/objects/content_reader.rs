@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use onggi_cluster::data::with_fallback;
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::object::Content;
@@ -163,9 +164,14 @@ impl ContentReader {
             if !segment.has_other_source() {
                 return pieces;
             }
-            let read =
-                ResumableRead { reader: reader.clone(), owner, key: key.clone(), segment, pieces, first_error: None };
-            Box::pin(futures::stream::try_unfold(read, ResumableRead::next_piece))
+            let (reader, key) = (reader.clone(), key.clone());
+            let Some(archived) = segment.fallback else {
+                let read = ExternalRead { reader, owner, key, segment, pieces };
+                return Box::pin(futures::stream::try_unfold(read, ExternalRead::next_piece));
+            };
+            with_fallback(pieces, segment.range, move |range| {
+                reader.open(key.as_ref(), &Segment { content: *archived, fallback: None, bytes: segment.bytes, range })
+            })
         };
         Box::pin(futures::stream::iter(segments).map(open).flatten())
     }
@@ -199,20 +205,17 @@ impl Segment {
     }
 }
 
-/// A read that can continue elsewhere after an error. A restored copy may be lost, and an external body may be copied
-/// in, and freed at its source, while it is read.
-struct ResumableRead {
+/// The read of an external body, which may meanwhile be copied in, and freed at its source.
+struct ExternalRead {
     reader: ContentReader,
     owner: OwnerKey,
     key: Option<DataKey>,
     /// What is left to read.
     segment: Segment,
     pieces: ContentStream,
-    /// Why the fallback is being read.
-    first_error: Option<onggi_cluster::Error>,
 }
 
-impl ResumableRead {
+impl ExternalRead {
     async fn next_piece(mut self) -> onggi_cluster::Result<Option<(Bytes, Self)>> {
         loop {
             match self.pieces.next().await {
@@ -221,25 +224,9 @@ impl ResumableRead {
                     self.segment.range.start += piece.len() as u64;
                     return Ok(Some((piece, self)));
                 }
-                Some(Err(error)) => self.resume(error).await?,
+                Some(Err(error)) => self.continue_from_copy(error).await?,
             }
         }
-    }
-
-    async fn resume(&mut self, error: onggi_cluster::Error) -> onggi_cluster::Result<()> {
-        if let Some(of_restored_copy) = self.first_error.take() {
-            tracing::debug!(%error, "a restored object cannot be read from its tier either");
-            return Err(of_restored_copy);
-        }
-        let Some(archived) = self.segment.fallback.take() else { return self.continue_from_copy(error).await };
-        self.first_error = Some(error);
-        self.continue_from(*archived);
-        Ok(())
-    }
-
-    fn continue_from(&mut self, content: Content) {
-        self.segment.content = content;
-        self.pieces = self.reader.open(self.key.as_ref(), &self.segment);
     }
 
     /// Fails with `error` unless the body was copied in meanwhile.
@@ -250,7 +237,8 @@ impl ResumableRead {
         match found.map(|(_, found)| found) {
             Some(found) if found.content.external().is_some() => Err(error),
             Some(found) if found.bytes == self.segment.bytes => {
-                self.continue_from(found.content);
+                self.segment.content = found.content;
+                self.pieces = self.reader.open(self.key.as_ref(), &self.segment);
                 Ok(())
             }
             _ => Err(onggi_cluster::Error::new(ClusterErrorKind::NotFound, "the content was deleted")),

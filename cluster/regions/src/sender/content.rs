@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use futures::{TryStreamExt, stream};
-use onggi_cluster::data::{ContentStream, DataKey};
+use onggi_cluster::data::{ContentStream, DataKey, with_fallback};
 use onggi_cluster::{DataClient, Error, ErrorKind};
 use onggi_metadata::object::Content;
 use onggi_metadata::replication::source::Fallbacks;
@@ -31,24 +30,14 @@ impl Section {
         Self { content: content.clone(), fallback, bytes, range }
     }
 
-    /// If a restored copy is lost, the read continues on its tier. `named_key` is the key of the version, if it has one.
-    pub fn read(self, data: &DataClient, named_key: Option<&DataKey>) -> ContentStream {
+    /// If a restored copy cannot be read, the read continues on its tier.
+    pub fn read(mut self, data: &DataClient, named_key: Option<&DataKey>) -> ContentStream {
         let pieces = self.open(data, named_key);
-        if self.fallback.is_none() {
-            return pieces;
-        }
-        let state = (self, pieces, data.clone(), named_key.cloned());
-        Box::pin(stream::try_unfold(state, async |(mut rest, mut pieces, data, named_key)| {
-            let mut next = pieces.try_next().await;
-            if let Some(archived) = rest.fallback.take_if(|_| next.as_ref().is_err_and(is_lost)) {
-                rest.content = archived;
-                pieces = rest.open(&data, named_key.as_ref());
-                next = pieces.try_next().await;
-            }
-            let Some(piece) = next? else { return Ok(None) };
-            rest.range.start += piece.len() as u64;
-            Ok(Some((piece, (rest, pieces, data, named_key))))
-        }))
+        let Some(content) = self.fallback.take() else { return pieces };
+        let (data, named_key) = (data.clone(), named_key.cloned());
+        with_fallback(pieces, self.range.clone(), move |range| {
+            Self { content, range, ..self }.open(&data, named_key.as_ref())
+        })
     }
 
     fn open(&self, data: &DataClient, named_key: Option<&DataKey>) -> ContentStream {
