@@ -254,9 +254,17 @@ def test_an_object_whose_restored_copy_is_damaged_is_replicated_and_mirrored_fro
         "Destination": {"Bucket": f"arn:aws:s3:::{replica.bucket}", "StorageClass": "STANDARD"},
     }  # fmt: skip
     role = "arn:aws:iam::000000000001:role/service-role/replication"
-    here.s3.put_bucket_replication(Bucket=here.bucket, ReplicationConfiguration={"Role": role, "Rules": [rule]})
     mirror = Remote.add(stack, server, other_store("minio"))
+    tier.remote.proxy.go_down()
+    here.s3.put_bucket_replication(Bucket=here.bucket, ReplicationConfiguration={"Role": role, "Rules": [rule]})
     admin(server, "remote", "mirror", here.bucket, mirror.name)
+
+    def awaits_tier():
+        outboxes = admin(server, "remote", "status")["outboxes"]
+        return ["a tier that does not answer" in outbox["refusal"] for outbox in outboxes]
+
+    wait_until("both wait for the tier instead of giving up", lambda: awaits_tier() == [True, True])
+    tier.remote.proxy.come_up()
     for place in (replica, mirror.place):
         wait_until("the objects have arrived", lambda place=place: sorted(place.list_keys()) == sorted(bodies))
         assert {key: place.get(key) for key in bodies} == bodies

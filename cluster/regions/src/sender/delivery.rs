@@ -31,7 +31,7 @@ use crate::sender::content::{Section, is_lost};
 use crate::sender::large_transfer::LargeTransfer;
 use crate::sender::opaque::verified_md5;
 use crate::sender::tasks::run_concurrently;
-use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
+use crate::sender::tiers::{ObjectTiers, TIER_IS_DOWN};
 use crate::sender::{Bucket, RegionSender};
 
 /// Larger versions are sent separately, in pieces that are not sent again after an interruption.
@@ -303,8 +303,8 @@ impl Delivery<'_> {
         let mut versions = Vec::new();
         for (clock, source) in batch {
             let tiers = match &source {
-                Source::Version(version) => tiers_of(&version.content, &version.parts),
-                Source::Tags { .. } => Vec::new(),
+                Source::Version(version) => ObjectTiers::of(version),
+                Source::Tags { .. } => ObjectTiers::default(),
             };
             let Some(read) = self.sender.unless_tier_is_down(self.bucket(), &tiers, self.read_whole(source)).await
             else {

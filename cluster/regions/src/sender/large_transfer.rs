@@ -21,7 +21,7 @@ use crate::sender::delivery::{Delivery, DeliveryResult, replica_with_etag};
 use crate::sender::opaque::verified_md5;
 use crate::sender::rows::TURN;
 use crate::sender::tasks::run_concurrently;
-use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
+use crate::sender::tiers::{ObjectTiers, TIER_IS_DOWN};
 
 /// Piece size for a single PUT, which is also the most that an interruption costs. 10,000 pieces hold far more than a
 /// PUT may have.
@@ -54,7 +54,7 @@ impl<'a> LargeTransfer<'a> {
     pub async fn send(&self) -> DeliveryResult {
         let parts = self.source.parts.iter().map(|part| &part.content);
         let _pin = self.delivery.sender.data.pin(parts.chain([&self.source.content]));
-        let tiers = tiers_of(&self.source.content, &self.source.parts);
+        let tiers = ObjectTiers::of(&self.source);
         let sending = self.try_to_send().boxed();
         let Some(sent) = self.delivery.sender.unless_tier_is_down(self.delivery.bucket(), &tiers, sending).await else {
             return DeliveryResult::Waiting(TIER_IS_DOWN.to_owned());

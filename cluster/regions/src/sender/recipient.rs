@@ -27,7 +27,7 @@ use crate::sender::bucket_list::MirroredBucket;
 use crate::sender::bucket_state::{Backlog, BucketState};
 use crate::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
 use crate::sender::marker::{DeliveredRow, Marker};
-use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
+use crate::sender::tiers::{ObjectTiers, TIER_IS_DOWN};
 use crate::sender::{Bucket, BucketDestination, RegionSender};
 
 /// Rows that are read together, and settled by one command.
@@ -195,7 +195,7 @@ impl Recipient<'_> {
                 if are_bytes_sent
                     && !down.is_empty()
                     && let Some(Source::Version(version)) = Source::read(view, owner, bucket, &row)?
-                    && tiers_of(&version.content, &version.parts).iter().any(|tier| down.contains(tier))
+                    && ObjectTiers::of(&version).needs_any(&down)
                 {
                     continue;
                 }

@@ -1,11 +1,14 @@
 //! Keeps a remote tier that is down from holding up the versions whose bytes lie elsewhere. A tier counts as down from a
 //! call that it has not answered until a task in the background gets an answer.
-//! Invariant: nothing is read from a tier that counts as down, so no batch and no job waits for its time limits.
+//! Invariant: a tier that counts as down is read only for a restored copy that has failed, so no other batch or job waits for
+//! its time limits.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use onggi_cluster::remote::{ListOptions, RemoteResult};
 use onggi_metadata::object::Content;
+use onggi_metadata::replication::source::{Fallbacks, SourceVersion};
 use onggi_metadata::tier::TierId;
 use onggi_metadata::upload::PartRecord;
 use tokio::time::{sleep, timeout};
@@ -21,28 +24,46 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Returns the remote tiers that have bytes of an object.
-pub fn tiers_of(content: &Content, parts: &[PartRecord]) -> Vec<TierId> {
-    let tier_of = |content: &Content| match content {
-        Content::Blob { blob, .. } => TierId::from_remote_blob(*blob),
-        _ => None,
-    };
-    let mut tiers: Vec<TierId> = parts.iter().map(|part| &part.content).chain([content]).filter_map(tier_of).collect();
-    tiers.sort_unstable();
-    tiers.dedup();
-    tiers
+/// The remote tiers that have bytes of an object.
+#[derive(Default)]
+pub struct ObjectTiers {
+    needed: BTreeSet<TierId>,
+    /// Read only where a restored copy fails.
+    fallbacks: BTreeSet<TierId>,
+}
+
+impl ObjectTiers {
+    pub fn new(content: &Content, parts: &[PartRecord], fallbacks: &Fallbacks) -> Self {
+        let tier_of = |content: &Content| match content {
+            Content::Blob { blob, .. } => TierId::from_remote_blob(*blob),
+            _ => None,
+        };
+        Self {
+            needed: parts.iter().map(|part| &part.content).chain([content]).filter_map(tier_of).collect(),
+            fallbacks: fallbacks.values().filter_map(tier_of).collect(),
+        }
+    }
+
+    pub fn of(version: &SourceVersion) -> Self {
+        Self::new(&version.content, &version.parts, &version.fallbacks)
+    }
+
+    pub fn needs_any(&self, tiers: &[TierId]) -> bool {
+        tiers.iter().any(|tier| self.needed.contains(tier))
+    }
 }
 
 impl RegionSender {
-    pub(super) fn is_any_tier_down(&self, bucket: Bucket, tiers: &[TierId]) -> bool {
-        !tiers.is_empty() && self.tasks.awaited_tiers(bucket).iter().any(|tier| tiers.contains(tier))
+    pub(super) fn is_any_tier_down(&self, bucket: Bucket, tiers: &ObjectTiers) -> bool {
+        !tiers.needed.is_empty() && tiers.needs_any(&self.tasks.awaited_tiers(bucket))
     }
 
-    /// Runs `work`, which reads from these tiers. Returns `None` if one of them is down, or goes down meanwhile.
+    /// Runs `work`, which reads from these tiers. Returns `None` if a needed one is down, or goes down meanwhile, or if the
+    /// work fails while a fallback is down.
     pub(super) async fn unless_tier_is_down<T, E>(
         &self,
         bucket: Bucket,
-        tiers: &[TierId],
+        tiers: &ObjectTiers,
         work: impl Future<Output = Result<T, E>>,
     ) -> Option<Result<T, E>> {
         if self.is_any_tier_down(bucket, tiers) {
@@ -51,13 +72,13 @@ impl RegionSender {
         let result = tokio::select! {
             biased;
             result = work => result,
-            tier = self.first_silent_tier(tiers), if !tiers.is_empty() => {
+            tier = self.first_silent_tier(&tiers.needed), if !tiers.needed.is_empty() => {
                 self.await_tier(bucket, tier);
                 return None;
             }
         };
         if result.is_err() {
-            for tier in tiers {
+            for tier in tiers.needed.union(&tiers.fallbacks) {
                 if !self.answers(*tier).await {
                     self.await_tier(bucket, *tier);
                     return None;
@@ -68,7 +89,7 @@ impl RegionSender {
     }
 
     /// Returns only when a tier does not even answer with an error.
-    async fn first_silent_tier(&self, tiers: &[TierId]) -> TierId {
+    async fn first_silent_tier(&self, tiers: &BTreeSet<TierId>) -> TierId {
         let mut pause = PAUSE;
         loop {
             sleep(pause).await;

@@ -23,7 +23,7 @@ use crate::sender::offsite::object::{
 };
 use crate::sender::offsite::upload::{self, SINGLE_BYTES_MAX, Transfer};
 use crate::sender::offsite::{Target, is_leased_to};
-use crate::sender::tiers::{TIER_IS_DOWN, tiers_of};
+use crate::sender::tiers::{ObjectTiers, TIER_IS_DOWN};
 
 const OTHER_KEY: &str = "the remote would store this key under another name";
 const CUSTOMER_KEY: &str = "the object is encrypted with a key that only its client has (SSE-C)";
@@ -247,7 +247,7 @@ impl Job {
         let sender = &self.target.offsite.sender;
         let _pin = sender.data.pin(contents());
         let bucket = self.target.offsite.destination_key.0;
-        let tiers = tiers_of(&wanted.object.content, &state.parts);
+        let tiers = ObjectTiers::new(&wanted.object.content, &state.parts, &state.fallbacks);
         if sender.is_any_tier_down(bucket, &tiers) {
             return Err(Failure::Waiting(TIER_IS_DOWN));
         }
