@@ -1,5 +1,7 @@
 //! Tests a cluster of one node whose tier is a remote in memory.
 
+mod stopped_group;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

@@ -11,7 +11,6 @@ mod shared_restores;
 pub(crate) mod volume_lists;
 pub(crate) mod volume_sync;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -267,25 +266,14 @@ impl RepairerParts {
     /// Returns the jobs whose blobs are referenced. The others are retried later, because their commit may still be in
     /// flight. A single chunk is also repaired if its group does not answer.
     async fn referenced_in_volumes(&self, needed: Vec<NeededRepair>) -> Vec<NeededRepair> {
-        let blobs = needed.iter().map(|needed| needed.job.repair.blob());
-        let mut unreferenced_blobs = BTreeSet::new();
-        let mut unknown = BTreeSet::new();
-        for (group, blobs) in self.references.by_group(blobs) {
-            match self.references.unreferenced(group, blobs.clone()).await {
-                Ok(unreferenced) => unreferenced_blobs.extend(unreferenced),
-                Err(error) => {
-                    tracing::debug!(group = group.0, %error, "cannot tell whether blobs to repair are referenced");
-                    unknown.extend(blobs);
-                }
-            }
-        }
+        let lookup = self.references.look_up(needed.iter().map(|needed| needed.job.repair.blob()).collect()).await;
         let mut referenced = Vec::new();
         for needed in needed {
             match needed.job.repair.blob() {
                 // The job for a body that is never committed ends here, after its last retry.
-                blob if unreferenced_blobs.contains(&blob) => self.queue.requeue_unreferenced(needed.job),
+                blob if lookup.unreferenced.contains(&blob) => self.queue.requeue_unreferenced(needed.job),
                 // The repair of a whole blob would close it for a writer that may still be sending.
-                blob if unknown.contains(&blob) && matches!(needed.job.repair, Repair::Blob(_)) => {
+                blob if lookup.unknown.contains(&blob) && matches!(needed.job.repair, Repair::Blob(_)) => {
                     _ = self.queue.requeue(needed.job);
                 }
                 _ => referenced.push(needed),
@@ -329,8 +317,7 @@ impl RepairerParts {
 
     /// Returns whether the current state of its group references the blob, and this node should have it.
     async fn is_still_needed(&self, blob: BlobId) -> Result<bool> {
-        let unreferenced = self.references.all_unreferenced(vec![blob]).await?;
-        Ok(unreferenced.is_empty() && self.fetcher.is_placed_locally(blob)?)
+        Ok(self.references.is_referenced(blob).await? && self.fetcher.is_placed_locally(blob)?)
     }
 
     async fn fetch_missing_chunks(

@@ -354,6 +354,12 @@ impl Group {
         }
     }
 
+    /// Makes every read of this replica fail as unavailable. A sole voter would answer them even after `stop`.
+    #[cfg(test)]
+    pub(crate) fn refuse_reads_for_test(&self) {
+        self.gate.begin_install();
+    }
+
     /// Like `stop`, for a caller that changes the state next, which an install would otherwise overwrite.
     pub(super) async fn stop_after_install(&self) {
         self.stop().await;

@@ -35,6 +35,16 @@ pub struct BlobReferences {
     states: Arc<dyn GroupStates>,
 }
 
+/// What the groups of some blobs have answered. The blobs that are in neither set are referenced.
+#[derive(Default)]
+pub struct ReferenceLookup {
+    pub unreferenced: BTreeSet<BlobId>,
+    /// The blobs of the groups that did not answer.
+    pub unknown: BTreeSet<BlobId>,
+    /// The error of one of these groups.
+    pub failure: Option<Error>,
+}
+
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for references to blobs")]
 struct BlobReferencesRequest {
@@ -61,26 +71,31 @@ impl BlobReferences {
         groups
     }
 
-    /// Like `unreferenced`, for blobs of any groups.
-    pub async fn all_unreferenced(&self, blobs: Vec<BlobId>) -> Result<BTreeSet<BlobId>> {
-        let mut unreferenced = BTreeSet::new();
-        for (group, blobs) in self.by_group(blobs) {
-            unreferenced.extend(self.unreferenced(group, blobs).await?);
-        }
-        Ok(unreferenced)
+    pub async fn is_referenced(&self, blob: BlobId) -> Result<bool> {
+        let group = self.replicas.borrow().group_of(blob.owner());
+        Ok(self.unreferenced(group, vec![blob]).await?.is_empty())
     }
 
-    /// Like `all_unreferenced`, but the blobs of a group that does not answer count as referenced. Such a group may be lost
-    /// for good, and must not keep other data from being repaired or moved. Key ranges may also have borrowed its blobs.
-    pub async fn known_unreferenced(&self, blobs: Vec<BlobId>) -> BTreeSet<BlobId> {
-        let mut unreferenced = BTreeSet::new();
+    /// Like `unreferenced`, for blobs of any groups. A group that does not answer may be lost for good, so it must not
+    /// hold up the work on the blobs of the others.
+    pub async fn look_up(&self, blobs: Vec<BlobId>) -> ReferenceLookup {
+        let mut lookup = ReferenceLookup::default();
         for (group, blobs) in self.by_group(blobs) {
-            match self.unreferenced(group, blobs).await {
-                Ok(of_group) => unreferenced.extend(of_group),
-                Err(error) => tracing::debug!(group = group.0, %error, "the blobs of a group count as referenced"),
+            match self.unreferenced(group, blobs.clone()).await {
+                Ok(unreferenced) => lookup.unreferenced.extend(unreferenced),
+                Err(error) => {
+                    tracing::debug!(group = group.0, %error, "cannot tell whether the blobs of a group are referenced");
+                    lookup.unknown.extend(blobs);
+                    lookup.failure = Some(error);
+                }
             }
         }
-        unreferenced
+        lookup
+    }
+
+    /// Like `look_up`, but the blobs of a group that does not answer count as referenced. Key ranges may have borrowed them.
+    pub async fn known_unreferenced(&self, blobs: Vec<BlobId>) -> BTreeSet<BlobId> {
+        self.look_up(blobs).await.unreferenced
     }
 
     /// Returns those of a group's blobs that nothing references. An error means that it cannot be known at the moment.

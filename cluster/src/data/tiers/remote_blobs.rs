@@ -154,13 +154,13 @@ impl RemoteBlobs {
     pub(super) fn loss(&self, tier: TierId, blob: BlobId, state: &'static str) -> BoxFuture<'static, Error> {
         let blobs = self.clone();
         Box::pin(async move {
-            match blobs.references.all_unreferenced(vec![blob]).await {
-                Ok(unreferenced) if unreferenced.is_empty() => {
+            match blobs.references.is_referenced(blob).await {
+                Ok(true) => {
                     tracing::error!(tier = tier.0, ?blob, "a blob in a remote tier {state}");
                     blobs.note_damaged(blob);
                     Error::new(ErrorKind::Corrupt, format!("the data {state} in its remote tier"))
                 }
-                Ok(_) => Error::new(ErrorKind::NotFound, format!("a blob without a reference {state}")),
+                Ok(false) => Error::new(ErrorKind::NotFound, format!("a blob without a reference {state}")),
                 Err(error) => error,
             }
         })
@@ -176,7 +176,7 @@ impl RemoteBlobs {
     /// Returns how many blobs of each tier this node has found missing or damaged. It forgets those that are deleted.
     pub async fn damaged_counts(&self) -> BTreeMap<TierId, u64> {
         let known: Vec<BlobId> = self.damaged.lock().iter().copied().collect();
-        let deleted = self.references.all_unreferenced(known).await.unwrap_or_default();
+        let deleted = self.references.known_unreferenced(known).await;
         let mut damaged = self.damaged.lock();
         damaged.retain(|blob| !deleted.contains(blob));
         let mut counts = BTreeMap::new();

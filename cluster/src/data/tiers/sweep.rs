@@ -21,11 +21,11 @@ use super::delay::{Delay, Listed};
 use super::remote_blobs::{RemoteBlobs, TierStore};
 use super::retry::with_retries;
 use crate::data::SweepOptions;
-use crate::data::garbage::references::BlobReferences;
+use crate::data::garbage::references::{BlobReferences, ReferenceLookup};
 use crate::data::read::readers::{InUse, Readers};
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::data::write::open_blobs::COMMIT_TIME_MAX;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, NodeId};
 use crate::metadata::tier::marks::{DiskFingerprint, TierMarksRecord};
 use crate::metadata::tier::{TierId, TierRecord};
@@ -73,6 +73,8 @@ struct Scanning {
     known: BTreeMap<BlobId, Instant>,
     waiting: BTreeMap<BlobId, Instant>,
     found: TierScan,
+    /// The error of a group whose blobs were skipped.
+    failure: Option<Error>,
 }
 
 /// What a scan has found in the directory of a tier.
@@ -280,11 +282,13 @@ impl TierSweeper {
         let due: Vec<BlobId> = blobs.iter().copied().filter(|blob| !delay.applies_to(*blob)).collect();
         let store = self.parts.blobs.connect(&tier).await?;
         // A recovery without a majority may have undone a delete.
-        let unreferenced = self.unreferenced(due).await?;
+        let lookup = self.look_up(due).await;
+        let unreferenced = Vec::from_iter(lookup.unreferenced);
         let in_use = self.in_use(&unreferenced).await;
-        let (kept, unused): (Vec<BlobId>, Vec<BlobId>) =
+        let (mut kept, unused): (Vec<BlobId>, Vec<BlobId>) =
             unreferenced.into_iter().partition(|blob| is_used(&in_use, blob));
         delete_blobs(&store, &unused).await?;
+        kept.extend(lookup.unknown);
         Ok(kept)
     }
 
@@ -299,8 +303,8 @@ impl TierSweeper {
                 continue;
             }
             for tier in tiers.tiers.iter().filter(|tier| tier.remote().is_some()) {
-                match self.scan(tier).await {
-                    Ok(scan) if scan.waiting > 0 => pause = pause.min(grace),
+                match self.scan_available_groups(tier).await {
+                    Ok((scan, _)) if scan.waiting > 0 => pause = pause.min(grace),
                     Ok(_) => {}
                     Err(error) => {
                         tracing::warn!(class = %tier.class, %error, "cannot scan a remote tier; trying again later");
@@ -311,16 +315,30 @@ impl TierSweeper {
         }
     }
 
-    /// Lists the directory of a remote tier, and deletes its orphans.
+    /// Lists the directory of a remote tier, and deletes its orphans. If a group does not answer, the scan skips its
+    /// blobs, and fails only at the end.
     pub async fn scan(&self, tier: &TierRecord) -> Result<TierScan> {
+        let (found, failure) = self.scan_available_groups(tier).await?;
+        failure.map_or(Ok(found), Err)
+    }
+
+    /// Also returns the error of a group whose blobs were skipped.
+    async fn scan_available_groups(&self, tier: &TierRecord) -> Result<(TierScan, Option<Error>)> {
         let may_delete = !self.awaits_marks(tier);
         let marks = self.parts.blobs.check_sole_user(tier).await?;
         let store = self.parts.blobs.connect(tier).await?;
         let mut options = ListOptions { prefix: store.directory.clone(), ..ListOptions::default() };
         let known = self.orphans.lock().remove(&tier.id).unwrap_or_default();
         let delay = self.delay(tier, &marks);
-        let mut scanning =
-            Scanning { store, may_delete, delay, known, waiting: BTreeMap::new(), found: TierScan::default() };
+        let mut scanning = Scanning {
+            store,
+            may_delete,
+            delay,
+            known,
+            waiting: BTreeMap::new(),
+            found: TierScan::default(),
+            failure: None,
+        };
         let mut listed = BTreeMap::new();
         loop {
             let page = with_retries(|| scanning.store.store.list(&options)).await?;
@@ -338,7 +356,7 @@ impl TierSweeper {
                 break;
             }
         }
-        let Scanning { store, waiting, mut found, .. } = scanning;
+        let Scanning { store, waiting, mut found, failure, .. } = scanning;
         if !waiting.is_empty() {
             self.orphans.lock().insert(tier.id, waiting);
         }
@@ -348,18 +366,22 @@ impl TierSweeper {
         if found.deleted > 0 {
             tracing::info!(class = %tier.class, orphans = found.deleted, "deleted orphans from a remote tier");
         }
+        if let Some(error) = &failure {
+            tracing::warn!(class = %tier.class, %error, "the scan of a remote tier has skipped the blobs of a group");
+        }
         self.last_scans.lock().insert(tier.id, found);
-        Ok(found)
+        Ok((found, failure))
     }
 
     async fn scan_page(&self, scanning: &mut Scanning, listed: &BTreeMap<BlobId, Listed>) -> Result<()> {
-        let Scanning { store, may_delete, delay, known, waiting, found } = scanning;
+        let Scanning { store, may_delete, delay, known, waiting, found, failure } = scanning;
         let present: Vec<BlobId> = listed.iter().filter(|(_, entry)| entry.is_present).map(|(blob, _)| *blob).collect();
         found.blobs += present.len() as u64;
         let settle_time = self.parts.options.grace.min(COMMIT_TIME_MAX);
         let asked_at = self.parts.clock.now();
-        let unreferenced = self.unreferenced(present).await?;
-        let orphans = self.find_orphans(unreferenced.clone()).await?;
+        let lookup = self.look_up(present).await;
+        let (orphans, later_failure) = self.find_orphans(lookup.unreferenced.iter().copied().collect()).await;
+        *failure = failure.take().or(lookup.failure).or(later_failure);
         let found_at = self.parts.clock.now();
 
         let mut due = Vec::new();
@@ -393,7 +415,7 @@ impl TierSweeper {
         }
 
         // The note of a referenced blob is from a copy of this cluster.
-        let mut still_noted = BTreeSet::from_iter(unreferenced);
+        let mut still_noted = &lookup.unreferenced | &lookup.unknown;
         for blob in &due {
             still_noted.remove(blob);
         }
@@ -407,12 +429,14 @@ impl TierSweeper {
         Ok(store.put_notes(&without_note, self.parts.blobs.context().latest_ms()).await?)
     }
 
-    /// Returns those of the blobs that still have no reference, and that nothing uses.
-    async fn find_orphans(&self, unreferenced: Vec<BlobId>) -> Result<Vec<BlobId>> {
+    /// Returns those of the blobs that still have no reference, and that nothing uses, with the error of a group that did
+    /// not answer.
+    async fn find_orphans(&self, unreferenced: Vec<BlobId>) -> (Vec<BlobId>, Option<Error>) {
         // A copy is pinned until it is committed, so the pins are checked before the references that decide. A download
         // may begin until the last reference is gone, so they are also checked afterwards.
         let abandoned = self.abandoned(unreferenced).await;
-        Ok(self.abandoned(self.unreferenced(abandoned).await?).await)
+        let lookup = self.look_up(abandoned).await;
+        (self.abandoned(Vec::from_iter(lookup.unreferenced)).await, lookup.failure)
     }
 
     /// Returns the blobs that are older than the grace period, and that no node uses. A node that does not answer may
@@ -444,12 +468,12 @@ impl TierSweeper {
         Ok(aborted)
     }
 
-    async fn unreferenced(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+    async fn look_up(&self, blobs: Vec<BlobId>) -> ReferenceLookup {
         #[cfg(test)]
         if Fault::IgnoresReferences.is_planted() {
-            return Ok(blobs);
+            return ReferenceLookup { unreferenced: BTreeSet::from_iter(blobs), ..ReferenceLookup::default() };
         }
-        Ok(Vec::from_iter(self.parts.references.all_unreferenced(blobs).await?))
+        self.parts.references.look_up(blobs).await
     }
 
     async fn in_use(&self, blobs: &[BlobId]) -> InUse {
