@@ -156,8 +156,8 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),
         SystemChange::ChangePerson(change) => account::person::change(draft, change),
         SystemChange::Restore(change) => backup::change_cluster(draft, change),
-        SystemChange::ReserveBucketName { name, owner, location, object_lock, spreads } => {
-            bucket::name::reserve(draft, name, *owner, location, *object_lock, *spreads)
+        SystemChange::ReserveBucketName { name, owner, location, object_lock, spreads, settings } => {
+            bucket::name::reserve(draft, name, *owner, location, *object_lock, *spreads, settings.clone())
         }
         SystemChange::ConfirmBucketName { name, reservation } => bucket::name::confirm(draft, name, *reservation),
         SystemChange::ReleaseBucketName { name, reservation } => bucket::name::release(draft, name, *reservation),
@@ -273,13 +273,21 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
 
 pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) -> Decision<Outcome> {
     match change {
-        OwnerChange::CreateBucket { spread, name, location, object_lock } => match spread {
-            Some(bucket) => {
-                bucket::apply::create_spread(draft, BucketSpace::new(owner, *bucket), name, location, *object_lock)
+        OwnerChange::CreateBucket { spread, name, location, object_lock, settings } => {
+            let created = match spread {
+                Some(bucket) => {
+                    bucket::apply::create_spread(draft, BucketSpace::new(owner, *bucket), name, location, *object_lock)?
+                }
+                None if *object_lock => bucket::apply::create_locked(draft, owner, name, location)?,
+                None => bucket::apply::create(draft, owner, name, location, Versioning::Never)?,
+            };
+            if let (Outcome::BucketCreated { bucket }, Some(settings)) = (&created, settings) {
+                for setting in settings.changes() {
+                    setting.apply(draft, owner, *bucket)?;
+                }
             }
-            None if *object_lock => bucket::apply::create_locked(draft, owner, name, location),
-            None => bucket::apply::create(draft, owner, name, location, Versioning::Never),
-        },
+            Ok(created)
+        }
         OwnerChange::ForgetUsage => bucket::apply::forget_key(draft, owner),
         OwnerChange::DeleteBucket { bucket } => {
             bucket_range::apply::check_undivided(draft, owner, *bucket)?;

@@ -326,6 +326,7 @@ pub fn derived_rows(view: &dyn MetadataView, user: UserId, owner: OwnerKey, leve
             location: bucket.location,
             object_lock: bucket.object_lock.is_some(),
             spread,
+            settings: None,
         };
         add(SystemSpace.bucket_name(&bucket.name), format::Record::to_bytes_at(&name, level));
         add(SystemSpace.user_bucket(user, &bucket.name), Bytes::new());

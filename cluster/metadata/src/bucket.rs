@@ -467,12 +467,34 @@ pub struct BucketNameRecord {
     /// The id of the bucket, if it has a key of its own.
     #[since(level = 3)]
     pub spread: Option<BucketId>,
+    /// Kept only while the name is pending, for whoever finishes the creation.
+    #[since(level = 4)]
+    pub settings: Option<Box<InitialSettings>>,
 }
 
 impl BucketNameRecord {
     /// Returns the owner key under which the bucket is stored.
     pub fn key(&self) -> OwnerKey {
         self.spread.map_or(self.owner.owner_key(), |bucket| self.owner.key_of(bucket))
+    }
+}
+
+/// The settings that a bucket has from its creation on, besides its location and Object Lock.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct InitialSettings {
+    pub tags: Pairs,
+    pub ownership: Ownership,
+    pub acl: Option<Acl>,
+}
+
+impl InitialSettings {
+    /// Returns the changes that give these settings to a bucket that has none.
+    pub fn changes(&self) -> Vec<BucketSetting> {
+        let tags = (!self.tags.is_empty()).then(|| BucketSetting::Tags(self.tags.clone()));
+        let ownership =
+            (self.ownership != Ownership::Unset).then_some(BucketSetting::OwnershipControls(self.ownership));
+        let acl = self.acl.clone().map(|acl| BucketSetting::Acl(Some(acl)));
+        tags.into_iter().chain(ownership).chain(acl).collect()
     }
 }
 

@@ -151,6 +151,7 @@ fn bucket_name() -> BucketNameRecord {
         location: String::new(),
         object_lock: false,
         spread: None,
+        settings: None,
     }
 }
 
@@ -348,6 +349,7 @@ fn system_changes() -> Vec<SystemChange> {
             location: "eu".to_owned(),
             object_lock: true,
             spreads: false,
+            settings: None,
         },
         SystemChange::ConfirmBucketName { name: name(), reservation: REQUEST },
         SystemChange::ReleaseBucketName { name: name(), reservation: REQUEST },

@@ -385,6 +385,7 @@ static TABLE: &[Row] = &[
         tags(BUCKET_TAGS),
         &[
             "BucketSetting.Tags",
+            "InitialSettings.tags",
             "ChangeBucketTags.set",
             "ChangeBucketTags.remove",
             "Create.tags",
@@ -550,6 +551,7 @@ mod tests {
                 location,
                 object_lock: false,
                 spreads: false,
+                settings: None,
             })
         };
         assert_eq!(check_texts(&change(LOCATION_BYTES), Dialect::Onggi), Ok(()));

@@ -5,7 +5,7 @@ use onggi_types::format::Level;
 use crate::account::{GrantRecord, RenewGrant, TouchGrant};
 use crate::acl::Acl;
 use crate::backup::RestoreOwner;
-use crate::bucket::{BucketSetting, ClearBucket};
+use crate::bucket::{BucketSetting, ClearBucket, InitialSettings};
 use crate::bucket_range::RangeChange;
 use crate::command::effects::Effects;
 use crate::field::Field;
@@ -36,9 +36,10 @@ use crate::upload::{CompleteUpload, NewPart};
 pub enum OwnerChange {
     /// Idempotent: succeeds if the owner already has a bucket of this name, so that an interrupted creation can
     /// continue.
-    #[tag(1, level = 1, omits(spread, object_lock))]
-    #[tag(40, level = 1, omits(spread, object_lock = true))]
-    #[tag(120, level = 3, unwraps(spread))]
+    #[tag(1, level = 1, omits(spread, object_lock, settings))]
+    #[tag(40, level = 1, omits(spread, object_lock = true, settings))]
+    #[tag(120, level = 3, unwraps(spread), omits(settings))]
+    #[tag(215, level = 4, unwraps(settings))]
     #[effects(regions = Local, quota = Free)]
     CreateBucket {
         /// The id that the system group has assigned, if the bucket has an owner key of its own.
@@ -47,6 +48,7 @@ pub enum OwnerChange {
         location: String,
         /// Enables Object Lock, and therefore versioning.
         object_lock: bool,
+        settings: Option<Box<InitialSettings>>,
     },
     /// Deletes the usage history and the counters under a key that has no bucket.
     #[tag(121, level = 3)]
@@ -300,7 +302,7 @@ pub enum OwnerChange {
 impl OwnerChange {
     /// Returns the creation of a bucket without Object Lock, under its user's own key.
     pub fn create_bucket(name: String, location: String) -> Self {
-        Self::CreateBucket { spread: None, name, location, object_lock: false }
+        Self::CreateBucket { spread: None, name, location, object_lock: false, settings: None }
     }
 
     /// Returns an ordinary PUT of a version without options.

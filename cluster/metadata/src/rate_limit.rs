@@ -109,6 +109,7 @@ mod tests {
             location,
             object_lock: false,
             spreads: false,
+            settings: None,
         };
         let Outcome::BucketReserved { reservation } = group.commit_system(reserve) else { unreachable!() };
         for subject in &subjects {

@@ -110,6 +110,7 @@ impl Scenario {
                 name: line.word(1).to_owned(),
                 location: String::new(),
                 object_lock: true,
+                settings: None,
             },
             "create" => OwnerChange::create_bucket(line.word(1).to_owned(), String::new()),
             "drop" => OwnerChange::DeleteBucket { bucket: self.bucket(line.word(1)) },

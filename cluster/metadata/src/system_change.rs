@@ -10,6 +10,7 @@ use crate::account::space::SpaceTitleRecord;
 use crate::account::team::TeamChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
+use crate::bucket::InitialSettings;
 use crate::bucket_range::map::MapChange;
 use crate::command::effects::Effects;
 use crate::dialect::Dialect;
@@ -67,8 +68,9 @@ pub enum SystemChange {
     #[tag(7, level = 1)]
     #[effects(regions = Announced)]
     DeleteAccessKey { access_key: String },
-    #[tag(8, level = 1, omits(spreads))]
-    #[tag(120, level = 3 as SPREAD_BUCKETS_LEVEL, omits(spreads = true))]
+    #[tag(8, level = 1, omits(spreads, settings))]
+    #[tag(120, level = 3 as SPREAD_BUCKETS_LEVEL, omits(spreads = true, settings))]
+    #[tag(215, level = 4 as INITIAL_SETTINGS_LEVEL, unwraps(settings))]
     #[effects(regions = Local)]
     ReserveBucketName {
         name: String,
@@ -77,6 +79,7 @@ pub enum SystemChange {
         object_lock: bool,
         /// Gives the bucket an owner key of its own, if the user has one left.
         spreads: bool,
+        settings: Option<Box<InitialSettings>>,
     },
     /// Step 3 of creating a bucket: the owner's group has it.
     #[tag(9, level = 1)]

@@ -21,6 +21,7 @@ fn reserve(name: &str, owner: UserId) -> SystemChange {
         location: String::new(),
         object_lock: false,
         spreads: false,
+        settings: None,
     }
 }
 

@@ -32,7 +32,8 @@ async fn a_restore_keeps_the_newer_of_two_buckets_with_one_name() {
     for bucket in [older, newer] {
         let name = "twice".to_owned();
         let location = String::new();
-        let change = OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false };
+        let change =
+            OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false, settings: None };
         metadata.commit(Change::Owner { owner: user.key_of(bucket), change }).await.unwrap();
     }
     let keys = StoredRow { key: SystemSpace.spread_keys(user).into(), value: SpreadKeysRecord { count: 2 }.to_bytes() };

@@ -4,7 +4,7 @@
 //! Does not own: the decision at each step (`apply`).
 //!
 //! ```text
-//! create   1. system: reserve name (pending)   2. owner: create bucket, then its settings   3. system: confirm name
+//! create   1. system: reserve name (pending)   2. owner: create bucket with its settings   3. system: confirm name
 //! delete   1. owner: delete bucket, if empty   2. system: release name
 //! drop     1. system: mark bucket as dropped   2. owner: delete bucket with its contents   3. system: release name
 //! ```
@@ -28,7 +28,7 @@ use crate::client::{MetadataClient, NeedsUpgrade, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::metadata::acl::Acl;
-use crate::metadata::bucket::{self, BucketNameRecord, BucketSetting, Ownership};
+use crate::metadata::bucket::{self, BucketNameRecord, InitialSettings, Ownership};
 use crate::metadata::bucket_range;
 use crate::metadata::command::{Change, Command};
 use crate::metadata::key::BucketSpace;
@@ -105,10 +105,19 @@ impl MetadataClient {
         new: NewBucket,
         is_spread: bool,
     ) -> Result<Outcome> {
-        let location = new.location.clone();
-        let object_lock = new.object_lock;
-        let reserve =
-            SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock, spreads: is_spread };
+        let NewBucket { location, object_lock, tags, ownership, acl } = new;
+        let settings = InitialSettings { tags, ownership, acl };
+        let reserves_settings = settings != InitialSettings::default()
+            && !name.ends_with(DRIVE_SUFFIX)
+            && self.level() >= SystemChange::INITIAL_SETTINGS_LEVEL;
+        let reserve = SystemChange::ReserveBucketName {
+            name: name.clone(),
+            owner,
+            location,
+            object_lock,
+            spreads: is_spread,
+            settings: reserves_settings.then(|| Box::new(settings.clone())),
+        };
         match self.commit(Change::System(reserve)).await? {
             Outcome::BucketReserved { .. } => {}
             refused => return Ok(refused),
@@ -117,7 +126,10 @@ impl MetadataClient {
         let Some(record) = self.name_record(&name).await? else {
             return Err(Error::new(ErrorKind::Unavailable, format!("the reservation of {name} was released")));
         };
-        match self.finish_creation(&name, &record, &new, false).await {
+        let has_other_settings = record.settings.as_deref().is_some_and(|reserved| *reserved != settings);
+        match self.finish_creation(&name, &record, &settings, false).await {
+            // This request has only finished the creation of an earlier one.
+            Ok(Outcome::BucketCreated { .. }) if has_other_settings => Ok(Outcome::Refused(Refusal::BucketOwnedByYou)),
             // The janitor finishes the creation, so the error must not say that nothing has happened. A drive is created
             // at its first use, so its client cannot tell the difference.
             Err(error) if is_temporary(&error) && !name.ends_with(DRIVE_SUFFIX) => {
@@ -127,12 +139,13 @@ impl MetadataClient {
         }
     }
 
-    /// Runs steps 2 and 3 of a creation. `is_retry` means that step 2 may have been done before.
+    /// Runs steps 2 and 3 of a creation. `is_retry` means that step 2 may have been done before. `settings` are used if
+    /// the reservation has none.
     async fn finish_creation(
         &self,
         name: &str,
         record: &BucketNameRecord,
-        new: &NewBucket,
+        settings: &InitialSettings,
         is_retry: bool,
     ) -> Result<Outcome> {
         let owner = record.key();
@@ -145,6 +158,7 @@ impl MetadataClient {
                 name: name.to_owned(),
                 location: record.location.clone(),
                 object_lock: record.object_lock,
+                settings: record.settings.clone(),
             }
         };
         let command = Command {
@@ -165,8 +179,10 @@ impl MetadataClient {
                 return Ok(refused);
             }
         };
-        if let Outcome::BucketCreated { bucket } = created {
-            self.apply_initial_settings(owner, bucket, new).await?;
+        if let Outcome::BucketCreated { bucket } = created
+            && record.settings.is_none()
+        {
+            self.apply_initial_settings(owner, bucket, settings).await?;
         }
         let confirm = SystemChange::ConfirmBucketName { name: name.to_owned(), reservation };
         match self.commit(Change::System(confirm)).await? {
@@ -175,13 +191,15 @@ impl MetadataClient {
         }
     }
 
-    /// Applies the settings of a new bucket, before its name is confirmed. After a crash, the client tries again, gets
-    /// the same reservation and applies them. The janitor cannot, because it does not know them.
-    async fn apply_initial_settings(&self, owner: OwnerKey, bucket: BucketId, new: &NewBucket) -> Result<()> {
-        let tags = (!new.tags.is_empty()).then(|| BucketSetting::Tags(new.tags.clone()));
-        let ownership = (new.ownership != Ownership::Unset).then_some(BucketSetting::OwnershipControls(new.ownership));
-        let acl = new.acl.clone().map(|acl| BucketSetting::Acl(Some(acl)));
-        for setting in tags.into_iter().chain(ownership).chain(acl) {
+    /// Applies settings that the reservation could not carry, as below format level 4. After a crash, the client tries
+    /// again, gets the same reservation and applies them. The janitor cannot, because it does not know them.
+    async fn apply_initial_settings(
+        &self,
+        owner: OwnerKey,
+        bucket: BucketId,
+        settings: &InitialSettings,
+    ) -> Result<()> {
+        for setting in settings.changes() {
             let change = OwnerChange::SetBucketSetting { bucket, setting };
             match self.commit(Change::Owner { owner, change }).await? {
                 Outcome::Done => {}
@@ -204,7 +222,7 @@ impl MetadataClient {
         };
         if record.pending {
             // The creation may have reached step 2: finish it before dropping the bucket.
-            self.finish_creation(&name, &record, &NewBucket::default(), true).await?;
+            self.finish_creation(&name, &record, &InitialSettings::default(), true).await?;
         }
         let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
             self.release_bucket_name(&name, record.reservation).await?;
@@ -362,7 +380,7 @@ impl MetadataClient {
     async fn finish_if_pending(&self, name: &str, reservation: RequestId) -> Result<()> {
         let record = self.name_record(name).await?;
         if let Some(record) = record.filter(|record| record.pending && record.reservation == reservation) {
-            let outcome = self.finish_creation(name, &record, &NewBucket::default(), true).await?;
+            let outcome = self.finish_creation(name, &record, &InitialSettings::default(), true).await?;
             tracing::info!(bucket = name, ?outcome, "finished the creation of a bucket");
         }
         Ok(())

@@ -150,6 +150,7 @@ mod tests {
             name: "locked".to_owned(),
             location: String::new(),
             object_lock: true,
+            settings: None,
         });
         for _ in 0..STEP_VERSIONS / 1_000 {
             group.commit(delete("m", VersionSelector::Latest, 1_000));

@@ -6,7 +6,7 @@ use onggi_types::format::Level;
 use crate::account;
 use crate::apply::{Decision, Draft};
 use crate::backup;
-use crate::bucket::BucketNameRecord;
+use crate::bucket::{BucketNameRecord, InitialSettings};
 use crate::id::{RequestId, UserId};
 use crate::key::SystemSpace;
 use crate::limits::BUCKETS_PER_USER;
@@ -24,6 +24,7 @@ pub(crate) fn reserve(
     location: &str,
     object_lock: bool,
     is_spread: bool,
+    settings: Option<Box<InitialSettings>>,
 ) -> Decision<Outcome> {
     backup::check_not_restoring(draft)?;
     if !draft.exists(&SystemSpace.user(owner))? {
@@ -54,6 +55,7 @@ pub(crate) fn reserve(
         location: location.to_owned(),
         object_lock,
         spread,
+        settings,
     };
     draft.put(SystemSpace.bucket_name(name), &record);
     draft.put_mark(SystemSpace.user_bucket(owner, name));
@@ -62,7 +64,7 @@ pub(crate) fn reserve(
 
 pub(crate) fn confirm(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
     let existing = reserved_name(draft, name, reservation)?;
-    draft.put(SystemSpace.bucket_name(name), &BucketNameRecord { pending: false, ..existing });
+    draft.put(SystemSpace.bucket_name(name), &BucketNameRecord { pending: false, settings: None, ..existing });
     Ok(Outcome::Done)
 }
 

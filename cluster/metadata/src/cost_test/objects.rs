@@ -145,6 +145,7 @@ pub(super) fn fill(bed: &mut Bed) {
         name: "locked".to_owned(),
         location: String::new(),
         object_lock: true,
+        settings: None,
     });
     bed.commit(set_replication());
     bed.commit(set_notifications());

@@ -82,7 +82,10 @@ fn send_parcel(bed: &mut Bed, range_move: &RangeMove) {
 
 pub(super) fn fill(bed: &mut Bed) {
     let spread = Some(home().bucket);
-    bed.commit((home(), OwnerChange::CreateBucket { spread, name: any(), location: any(), object_lock: false }));
+    bed.commit((
+        home(),
+        OwnerChange::CreateBucket { spread, name: any(), location: any(), object_lock: false, settings: None },
+    ));
     for number in 0..bed.size {
         bed.commit(put(home(), &format!("key/{number:03}")));
     }

@@ -7,6 +7,7 @@ use crate::account::iam::{IamKind, IamPolicy, IamUpdate, KeyRights, LimitedKeyRe
 use crate::account::person::PersonChange;
 use crate::account::team::{self, TeamChange, TeamName};
 use crate::backup::RestoreCluster;
+use crate::bucket::{InitialSettings, Ownership};
 use crate::command::Split;
 use crate::dialect::Dialect;
 use crate::id::{EntryId, GroupId, HostId, NodeId, OwnerKey, TokenId, VolumeId};
@@ -60,6 +61,7 @@ fn reserve(name: String) -> SystemChange {
         location: String::new(),
         object_lock: false,
         spreads: false,
+        settings: None,
     }
 }
 
@@ -202,6 +204,21 @@ fn accounts(bed: &mut Bed) {
     bed.linear(SystemChange::DeleteUser { user: ANN });
 }
 
+fn creation_with_settings(bed: &mut Bed) {
+    let name = || "tagged".to_owned();
+    let tags = vec![("team".to_owned(), "red".to_owned())];
+    let settings = Some(Box::new(InitialSettings { tags, ownership: Ownership::ObjectWriter, acl: None }));
+    bed.linear(SystemChange::ReserveBucketName {
+        name: name(),
+        owner: UserId::ROOT,
+        location: any(),
+        object_lock: false,
+        spreads: false,
+        settings: settings.clone(),
+    });
+    bed.flat(OwnerChange::CreateBucket { spread: None, name: name(), location: any(), object_lock: false, settings });
+}
+
 fn buckets(bed: &mut Bed) {
     let name = || "new".to_owned();
     let user = UserId::ROOT;
@@ -216,12 +233,20 @@ fn buckets(bed: &mut Bed) {
         location: any(),
         object_lock: false,
         spreads: true,
+        settings: None,
     });
     let spread = crate::bucket::query::bucket_name(&bed.disk, &name()).unwrap().unwrap().spread.unwrap();
-    let create = OwnerChange::CreateBucket { spread: Some(spread), name: name(), location: any(), object_lock: false };
+    let create = OwnerChange::CreateBucket {
+        spread: Some(spread),
+        name: name(),
+        location: any(),
+        object_lock: false,
+        settings: None,
+    };
     for change in [create, OwnerChange::DeleteBucket { bucket: spread }, OwnerChange::ForgetUsage] {
         bed.measure(FLAT, Change::Owner { owner: user.key_of(spread), change });
     }
+    creation_with_settings(bed);
     let add = crate::remote::RemoteChange::AddRemote { name: "source".to_owned(), settings: any(), is_read_only: true };
     bed.commit(SystemChange::ChangeRemote(add));
     let remote = crate::remote::remote_by_name(&bed.disk, "source").unwrap().unwrap().id;

@@ -19,7 +19,10 @@ fn assert_growth(growth_max: usize, prepare: impl Fn(&mut Bed), measure: impl Fn
         let mut bed = Bed::new(size);
         bed.keeps_tombstones = true;
         let spread = Some(home().bucket);
-        bed.commit((home(), OwnerChange::CreateBucket { spread, name: any(), location: any(), object_lock: false }));
+        bed.commit((
+            home(),
+            OwnerChange::CreateBucket { spread, name: any(), location: any(), object_lock: false, settings: None },
+        ));
         let setting = BucketSetting::Versioning(Versioning::Enabled);
         bed.commit((home(), OwnerChange::SetBucketSetting { bucket: home().bucket, setting }));
         prepare(&mut bed);

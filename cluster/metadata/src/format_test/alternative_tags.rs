@@ -50,7 +50,13 @@ fn check<F: Field + PartialEq + std::fmt::Debug>(bytes: &[u8], needed_level: u8,
 
 #[test]
 fn buckets_keep_their_bytes() {
-    let create = |spread, object_lock| OwnerChange::CreateBucket { spread, name: any(), location: any(), object_lock };
+    let create = |spread, object_lock| OwnerChange::CreateBucket {
+        spread,
+        name: any(),
+        location: any(),
+        object_lock,
+        settings: None,
+    };
     check(&released("OwnerChange 1 CreateBucket"), 1, create(None, false));
     check(&released("OwnerChange 40 CreateLockedBucket"), 1, create(None, true));
     check(&released("OwnerChange 120 CreateSpreadBucket"), 3, create(Some(any()), true));
@@ -61,6 +67,7 @@ fn buckets_keep_their_bytes() {
         location: any(),
         object_lock: true,
         spreads,
+        settings: None,
     };
     check(&released("SystemChange 8 ReserveBucketName"), 1, reserve(false));
     check(&released("SystemChange 120 ReserveSpreadName"), 3, reserve(true));

@@ -61,6 +61,7 @@ fn commands() -> Vec<Command> {
             name: "bucket".to_owned(),
             location: "eu".to_owned(),
             object_lock: true,
+            settings: None,
         },
         OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::ObjectLock(default_retention) },
         OwnerChange::SetRetention { bucket, key: key(), version, retention: Some(RETENTION), bypass_governance: true },

@@ -97,6 +97,7 @@ impl World {
                 location: String::new(),
                 object_lock: false,
                 spreads: false,
+                settings: None,
             },
             "removes" => SystemChange::RemoveRegion { name: name() },
             "takes" => SystemChange::AgreeAccounts { region: name(), sends: true, takes: words[3] == "yes" },

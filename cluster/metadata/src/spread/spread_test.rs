@@ -43,6 +43,7 @@ fn reserve(group: &mut TestGroup, owner: UserId, name: &str) -> Option<BucketId>
         location,
         object_lock,
         spreads: true,
+        settings: None,
     });
     query::bucket_name(&group.records, name).unwrap().unwrap().spread
 }
@@ -60,7 +61,8 @@ fn with_buckets() -> (TestGroup, [BucketId; 3]) {
     for (bucket, name) in spread.into_iter().zip(["a", "b", "c"]) {
         let name = name.to_owned();
         let location = String::new();
-        let create = OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false };
+        let create =
+            OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false, settings: None };
         assert_eq!(commit_in(&mut group, bucket, create.clone()), Outcome::BucketCreated { bucket });
         assert_eq!(commit_in(&mut group, bucket, create), Outcome::BucketCreated { bucket }, "again");
     }
@@ -195,7 +197,7 @@ fn many_keys_are_counted_once_and_again_after_a_restore() {
     commit_in(
         &mut group,
         bucket,
-        OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false },
+        OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false, settings: None },
     );
     assert_eq!(total(&group, PLAIN), Some(5));
     drop_and_clear(&mut group, a);

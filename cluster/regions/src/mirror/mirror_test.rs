@@ -250,6 +250,7 @@ async fn users_are_sent_once_and_no_traffic_follows() {
         location: String::new(),
         object_lock: false,
         spreads: false,
+        settings: None,
     })
     .await;
     tokio::time::sleep(Duration::from_secs(3)).await;

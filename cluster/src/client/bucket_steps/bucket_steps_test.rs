@@ -6,7 +6,8 @@ use crate::client::Route;
 use crate::client::bucket_steps::{JanitorPass, NewBucket};
 use crate::cluster::Cluster;
 use crate::id::{RequestId, UserId};
-use crate::metadata::bucket::{BucketNameRecord, BucketRecord, Ownership, query};
+use crate::metadata::acl::Acl;
+use crate::metadata::bucket::{BucketNameRecord, BucketRecord, InitialSettings, Ownership, query};
 use crate::metadata::command::{Change, Command};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
@@ -38,12 +39,17 @@ async fn delete(cluster: &Cluster) -> Outcome {
 }
 
 async fn reserve(cluster: &Cluster, object_lock: bool) -> BucketNameRecord {
+    reserve_with(cluster, object_lock, None).await
+}
+
+async fn reserve_with(cluster: &Cluster, object_lock: bool, settings: Option<InitialSettings>) -> BucketNameRecord {
     let change = SystemChange::ReserveBucketName {
         name: NAME.to_owned(),
         owner: UserId::ROOT,
         location: String::new(),
         object_lock,
         spreads: false,
+        settings: settings.map(Box::new),
     };
     cluster.metadata().commit(Change::System(change)).await.expect("commits");
     name_record(cluster).await.expect("is reserved")
@@ -111,6 +117,42 @@ async fn an_interrupted_creation_keeps_its_object_lock_setting() {
     finish_leftovers(&cluster).await;
     assert!(bucket(&cluster).await.is_some_and(|bucket| bucket.object_lock.is_some()));
     cluster.stop().await;
+}
+
+/// Reserves the name with settings, calls `finish`, and checks that the bucket has them.
+async fn check_settings_after(finish: impl AsyncFnOnce(&Cluster)) {
+    let engine = TestEngine::new();
+    let cluster = cluster(&engine).await;
+    cluster.metadata().set_level_for_test(SystemChange::INITIAL_SETTINGS_LEVEL);
+    let settings = InitialSettings {
+        tags: vec![("team".to_owned(), "red".to_owned())],
+        ownership: Ownership::ObjectWriter,
+        acl: Some(Acl { owner: UserId::ROOT, grants: Vec::new() }),
+    };
+    reserve_with(&cluster, false, Some(settings.clone())).await;
+    finish(&cluster).await;
+
+    let owner = UserId::ROOT.owner_key();
+    let BucketRecord { id, tags, .. } = bucket(&cluster).await.unwrap();
+    let access = cluster.metadata().read(Route::Owner(owner), move |view| query::bucket_policy(view, owner, id)).await;
+    let access = access.unwrap().unwrap_or_default();
+    assert_eq!(InitialSettings { tags, ownership: access.ownership, acl: access.acl }, settings);
+    let name = name_record(&cluster).await.unwrap();
+    assert_eq!((name.pending, name.settings), (false, None));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_creation_keeps_its_tags_ownership_and_acl() {
+    check_settings_after(async |cluster| finish_leftovers(cluster).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_other_settings_finishes_an_interrupted_creation_and_is_refused() {
+    check_settings_after(async |cluster| {
+        assert_eq!(create(cluster).await, Outcome::Refused(Refusal::BucketOwnedByYou));
+    })
+    .await;
 }
 
 /// The client lost the response in a crash, and repeats the request.

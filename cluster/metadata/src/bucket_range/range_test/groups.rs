@@ -105,8 +105,13 @@ impl Groups {
             checkpoints: None,
         };
         groups.commit(owner(), OwnerChange::create_bucket("sibling".to_owned(), String::new()));
-        let create =
-            OwnerChange::CreateBucket { spread, name: "main".to_owned(), location: String::new(), object_lock: false };
+        let create = OwnerChange::CreateBucket {
+            spread,
+            name: "main".to_owned(),
+            location: String::new(),
+            object_lock: false,
+            settings: None,
+        };
         assert_eq!(groups.commit(home.owner, create), Outcome::BucketCreated { bucket: home.bucket });
         groups
     }

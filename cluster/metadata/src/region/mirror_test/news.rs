@@ -92,6 +92,7 @@ fn a_change_of_users_raises_the_revision_and_nothing_else_does() {
         location: String::new(),
         object_lock: false,
         spreads: false,
+        settings: None,
     };
     assert_eq!(raised_by(reserve), 0);
 }

@@ -2,12 +2,13 @@
 //! the settings of other ranges.
 
 use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, three_nodes};
+use crate::client::Route;
 use crate::client::bucket_steps::NewBucket;
 use crate::client::user_keys::ListBuckets;
 use crate::error::ErrorKind;
 use crate::id::{BlobId, GroupId, NodeId, TokenId, UserId};
 use crate::losses::{Losses, LostKind};
-use crate::metadata::bucket::{BucketSetting, Versioning};
+use crate::metadata::bucket::{BucketSetting, Ownership, Versioning, query};
 use crate::metadata::bucket_range::recovery::loans::LoanCount;
 use crate::metadata::bucket_range::recovery::{RecoveryChange, Repair};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
@@ -255,8 +256,11 @@ async fn a_creation_that_has_reserved_its_name_does_not_claim_to_have_failed() {
     strand_on_drained_disks(&mut nodes, last_group).await;
 
     let metadata = bucket.cluster.metadata();
-    let created = metadata.create_bucket_steps(UserId::ROOT, "later".to_owned(), NewBucket::default(), true).await;
+    let new = NewBucket { ownership: Ownership::BucketOwnerEnforced, ..NewBucket::default() };
+    let created = metadata.create_bucket_steps(UserId::ROOT, "later".to_owned(), new, true).await;
     assert_eq!(created.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
+    let reserved = metadata.read(Route::System, |view| query::bucket_name(view, "later")).await.unwrap().unwrap();
+    assert_eq!(reserved.settings.map(|settings| settings.ownership), Some(Ownership::BucketOwnerEnforced));
     drop((bucket, metadata));
     nodes.stop_all().await;
 }
