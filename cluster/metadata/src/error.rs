@@ -30,6 +30,13 @@ pub enum ErrorKind {
     Internal,
 }
 
+impl ErrorKind {
+    /// Returns whether a read that fails in this way has found its bytes missing or damaged, so that a retry cannot help.
+    pub fn is_loss(self) -> bool {
+        matches!(self, Self::NotFound | Self::Corrupt)
+    }
+}
+
 #[derive(Debug)]
 pub struct Error {
     kind: ErrorKind,

@@ -457,7 +457,7 @@ impl ChunkFetcher {
                 }
                 Err(error) => error,
             };
-            all_answered &= matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
+            all_answered &= error.kind().is_loss();
             // The disks that are asked last are not expected to have the chunk, so their answers must not hide a fault.
             if cause.kind() == ErrorKind::NotFound {
                 cause = error;

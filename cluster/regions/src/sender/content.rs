@@ -2,15 +2,10 @@
 
 use std::ops::Range;
 
+use onggi_cluster::DataClient;
 use onggi_cluster::data::{ContentStream, DataKey, with_fallback};
-use onggi_cluster::{DataClient, Error, ErrorKind};
 use onggi_metadata::object::Content;
 use onggi_metadata::replication::source::Fallbacks;
-
-/// Returns whether content is lost in this cluster. The cause then is the version, not the destination.
-pub fn is_lost(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::NotFound)
-}
 
 /// A range of a version's content, or of one of its parts.
 pub struct Section {

@@ -27,7 +27,7 @@ use crate::link::{RegionCall, RegionMethod};
 use crate::message::{PutVersions, SentVersion, Target, VersionsPut};
 use crate::ranges::is_divided;
 use crate::receiver::{ReplicaEncryption, VersionReceiver};
-use crate::sender::content::{Section, is_lost};
+use crate::sender::content::Section;
 use crate::sender::large_transfer::LargeTransfer;
 use crate::sender::opaque::verified_md5;
 use crate::sender::tasks::run_concurrently;
@@ -316,7 +316,9 @@ impl Delivery<'_> {
                     clocks.push(clock);
                     versions.push(version);
                 }
-                Err(error) if is_lost(&error) => outcomes.push((clock, DeliveryResult::Failed(error.to_string()))),
+                Err(error) if error.kind().is_loss() => {
+                    outcomes.push((clock, DeliveryResult::Failed(error.to_string())))
+                }
                 Err(error) => outcomes.push((clock, DeliveryResult::Waiting(error.to_string()))),
             }
         }

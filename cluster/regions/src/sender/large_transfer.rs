@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use crate::link::{RegionBody, RegionCall, RegionMethod};
 use crate::message::{FinishVersion, OfferVersion, PieceStored, PutPiece, VersionOffered};
-use crate::sender::content::is_lost;
 use crate::sender::delivery::{Delivery, DeliveryResult, replica_with_etag};
 use crate::sender::opaque::verified_md5;
 use crate::sender::rows::TURN;
@@ -164,7 +163,7 @@ impl<'a> LargeTransfer<'a> {
         let _permit = permits.pieces.acquire().await;
         let lost = self.read_error.clone();
         let note_loss = move |error: &Error| {
-            if is_lost(error) {
+            if error.kind().is_loss() {
                 lost.get_or_init(|| error.to_string());
             }
         };

@@ -285,7 +285,7 @@ impl Sources {
     /// Queues a repair if this node's copy was missing or damaged. `faults` are from a read that other nodes could
     /// answer, and `chunk` is the ID under which this node stores it.
     fn repair_if_bad_locally(&self, faults: &[Fault], chunk: ChunkId) {
-        let is_bad = |fault: &Fault| matches!(fault.error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
+        let is_bad = |fault: &Fault| fault.error.kind().is_loss();
         if faults.iter().any(|fault| fault.node == self.node && is_bad(fault)) {
             self.counters.count_bad_local_read();
             self.repairs.add_damaged(chunk);
@@ -354,9 +354,7 @@ fn failure_kind(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
         Some(((_, ErrorKind::Internal), rest)) if rest.iter().all(|(_, kind)| *kind == ErrorKind::Internal) => {
             ErrorKind::Internal
         }
-        Some(_) if faults.iter().all(|(_, kind)| matches!(kind, ErrorKind::NotFound | ErrorKind::Corrupt)) => {
-            ErrorKind::Corrupt
-        }
+        Some(_) if faults.iter().all(|(_, kind)| kind.is_loss()) => ErrorKind::Corrupt,
         // A node that may have an intact copy could not be asked.
         _ => ErrorKind::Unavailable,
     }

@@ -188,7 +188,7 @@ impl Recoder {
             let errors: Vec<_> = stream::iter(missing).map(recode).buffer_unordered(FETCHES_MAX).collect().await;
             let errors: Vec<(Missing, Error)> = errors.into_iter().flatten().collect();
             // An aborted upload may have left too few shards.
-            let is_final = |error: &Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
+            let is_final = |error: &Error| error.kind().is_loss();
             let unreadable = errors.iter().filter(|(_, error)| is_final(error)).map(|(missing, _)| missing.blob);
             let unreferenced = self.references.known_unreferenced(unreadable.collect()).await;
             for (Missing { volume, blob, .. }, error) in errors {

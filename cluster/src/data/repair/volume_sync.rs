@@ -345,7 +345,7 @@ impl VolumeSync {
     /// Returns whether an unreferenced blob that cannot be fetched was never acknowledged. Otherwise the remains of an upload
     /// that failed with a disk would hold up the rebuild for a grace period.
     fn is_aborted_upload(&self, blob: BlobId, failure: ErrorKind) -> bool {
-        if matches!(failure, ErrorKind::NotFound | ErrorKind::Corrupt) {
+        if failure.is_loss() {
             return true;
         }
         // A node that is down may have the rest, and the commit may still be in flight.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::id::VersionId;
 use crate::jobs::transitions::mover::Task;
 use crate::metadata::key::BucketSpace;
@@ -72,7 +72,7 @@ impl Attempts {
             self.routes.remove(&route);
             return;
         };
-        let is_damaged = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
+        let is_damaged = error.kind().is_loss();
         let is_known = if is_damaged { previous.is_some() } else { self.routes.contains_key(&route) };
         if !is_known {
             tracing::warn!(
@@ -97,7 +97,7 @@ impl Attempts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Error;
+    use crate::error::{Error, ErrorKind};
     use crate::id::{BucketId, OwnerKey};
     use crate::metadata::storage_class::StorageClass;
     use crate::metadata::transition::query::{Lane, QueueRow};

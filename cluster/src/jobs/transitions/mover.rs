@@ -158,7 +158,7 @@ impl Mover {
         match is_current {
             Ok(true) if waiting.next().is_none() => {}
             Ok(_) => return Ok(()),
-            Err((piece, error)) if is_loss(&error) && has_other_blob(&archived, &piece) => {
+            Err((piece, error)) if error.kind().is_loss() && has_other_blob(&archived, &piece) => {
                 return self.revert(space, queued.clone(), &archived, error).await;
             }
             Err((_, error)) => return Err(error),
@@ -180,7 +180,7 @@ impl Mover {
         for piece in pieces {
             let _buffer = self.buffers.acquire_many(buffer_mib(piece)).await;
             match self.data.verify(&piece.content, piece.bytes).await {
-                Err(error) if is_loss(&error) => return Ok(Some(error)),
+                Err(error) if error.kind().is_loss() => return Ok(Some(error)),
                 verified => verified?,
             }
         }
@@ -249,10 +249,6 @@ impl Mover {
 /// Returns whether the archived content has another blob for this part. If not, reading it again would gain nothing.
 fn has_other_blob(archived: &[Piece], piece: &Piece) -> bool {
     archived.iter().any(|other| other.part == piece.part && other.content != piece.content)
-}
-
-fn is_loss(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt)
 }
 
 fn is_blob(content: &Content) -> bool {

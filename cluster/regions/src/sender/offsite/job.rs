@@ -17,7 +17,6 @@ use onggi_metadata::upload::PartRecord;
 use onggi_metadata::view::{MetadataView, record};
 use onggi_metadata::{bucket, bucket_range};
 
-use crate::sender::content::is_lost;
 use crate::sender::offsite::object::{
     Found, Likeness, Mirrored, find, is_listed, may_be_rewritten, namesake, stamp_of,
 };
@@ -81,7 +80,7 @@ impl From<RemoteError> for Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let reason = error.to_string();
-        if is_lost(&error) { Self::Object(reason) } else { Self::Other { reason, is_overloaded: false } }
+        if error.kind().is_loss() { Self::Object(reason) } else { Self::Other { reason, is_overloaded: false } }
     }
 }
 
