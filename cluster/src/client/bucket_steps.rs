@@ -110,26 +110,32 @@ impl MetadataClient {
         let reserves_settings = settings != InitialSettings::default()
             && !name.ends_with(DRIVE_SUFFIX)
             && self.level() >= SystemChange::INITIAL_SETTINGS_LEVEL;
+        let (reserved_settings, later_settings) =
+            if reserves_settings { (Some(Box::new(settings)), InitialSettings::default()) } else { (None, settings) };
         let reserve = SystemChange::ReserveBucketName {
             name: name.clone(),
             owner,
             location,
             object_lock,
             spreads: is_spread,
-            settings: reserves_settings.then(|| Box::new(settings.clone())),
+            settings: reserved_settings,
         };
-        match self.commit(Change::System(reserve)).await? {
-            Outcome::BucketReserved { .. } => {}
+        let reservation = match self.commit(Change::System(reserve)).await? {
+            Outcome::BucketReserved { reservation } => reservation,
+            exists @ Outcome::Refused(Refusal::BucketOwnedByYou) => {
+                // A request with other settings may only have reserved the name, but the caller now expects a bucket.
+                if let Some(record) = self.name_record(&name).await?.filter(|record| record.pending) {
+                    self.finish_creation(&name, &record, &InitialSettings::default(), true).await?;
+                }
+                return Ok(exists);
+            }
             refused => return Ok(refused),
-        }
+        };
         // The record has the time that every attempt at step 2 must use, whoever makes it.
-        let Some(record) = self.name_record(&name).await? else {
+        let Some(record) = self.name_record(&name).await?.filter(|record| record.reservation == reservation) else {
             return Err(Error::new(ErrorKind::Unavailable, format!("the reservation of {name} was released")));
         };
-        let has_other_settings = record.settings.as_deref().is_some_and(|reserved| *reserved != settings);
-        match self.finish_creation(&name, &record, &settings, false).await {
-            // This request has only finished the creation of an earlier one.
-            Ok(Outcome::BucketCreated { .. }) if has_other_settings => Ok(Outcome::Refused(Refusal::BucketOwnedByYou)),
+        match self.finish_creation(&name, &record, &later_settings, false).await {
             // The janitor finishes the creation, so the error must not say that nothing has happened. A drive is created
             // at its first use, so its client cannot tell the difference.
             Err(error) if is_temporary(&error) && !name.ends_with(DRIVE_SUFFIX) => {
@@ -139,13 +145,13 @@ impl MetadataClient {
         }
     }
 
-    /// Runs steps 2 and 3 of a creation. `is_retry` means that step 2 may have been done before. `settings` are used if
-    /// the reservation has none.
+    /// Runs steps 2 and 3 of a creation. `is_retry` means that step 2 may have been done before. `later_settings` are
+    /// those that the reservation could not carry.
     async fn finish_creation(
         &self,
         name: &str,
         record: &BucketNameRecord,
-        settings: &InitialSettings,
+        later_settings: &InitialSettings,
         is_retry: bool,
     ) -> Result<Outcome> {
         let owner = record.key();
@@ -179,10 +185,8 @@ impl MetadataClient {
                 return Ok(refused);
             }
         };
-        if let Outcome::BucketCreated { bucket } = created
-            && record.settings.is_none()
-        {
-            self.apply_initial_settings(owner, bucket, settings).await?;
+        if let Outcome::BucketCreated { bucket } = created {
+            self.apply_initial_settings(owner, bucket, later_settings).await?;
         }
         let confirm = SystemChange::ConfirmBucketName { name: name.to_owned(), reservation };
         match self.commit(Change::System(confirm)).await? {

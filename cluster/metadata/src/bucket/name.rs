@@ -16,7 +16,7 @@ use crate::spread;
 
 /// Reserves a bucket name. If the owner already has a pending reservation, it is returned again, so that an interrupted
 /// creation can continue. That is refused if Object Lock differs, because the bucket would not have the protection that
-/// was asked for.
+/// was asked for. With other settings, the name counts as taken, so that two requests never mix theirs.
 pub(crate) fn reserve(
     draft: &mut Draft<'_>,
     name: &str,
@@ -35,7 +35,7 @@ pub(crate) fn reserve(
         Some(existing) if existing.pending && existing.object_lock != object_lock => {
             return Err(Refusal::StaleReservation.into());
         }
-        Some(existing) if existing.pending => {
+        Some(existing) if existing.pending && existing.settings == settings => {
             return Ok(Outcome::BucketReserved { reservation: existing.reservation });
         }
         Some(_) => return Err(Refusal::BucketOwnedByYou.into()),

@@ -1,10 +1,10 @@
 //! Tests the steps of creating and deleting a bucket, with an interruption after each step.
 
+use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Route;
 use crate::client::bucket_steps::{JanitorPass, NewBucket};
-use crate::cluster::Cluster;
 use crate::id::{RequestId, UserId};
 use crate::metadata::acl::Acl;
 use crate::metadata::bucket::{BucketNameRecord, BucketRecord, InitialSettings, Ownership, query};
@@ -12,7 +12,8 @@ use crate::metadata::command::{Change, Command};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
-use crate::testing::{TestEngine, create_user, initialize, start};
+use crate::testing::{TestEngine, create_user, initialize};
+use crate::{Cluster, ClusterOptions};
 
 const NAME: &str = "pictures";
 
@@ -68,7 +69,12 @@ async fn finish_leftovers(cluster: &Cluster) {
 }
 
 async fn cluster(engine: &TestEngine) -> Cluster {
-    let cluster = start(engine).await;
+    cluster_at(engine, Level::NEWEST).await
+}
+
+async fn cluster_at(engine: &TestEngine, newest_level: Level) -> Cluster {
+    let options = ClusterOptions { newest_level, ..ClusterOptions::default() };
+    let cluster = Cluster::start(options, engine.open().await).await.expect("starts");
     initialize(&cluster).await;
     // Run the janitor's first pass, which finds nothing to do.
     finish_leftovers(&cluster).await;
@@ -119,24 +125,26 @@ async fn an_interrupted_creation_keeps_its_object_lock_setting() {
     cluster.stop().await;
 }
 
+fn settings() -> InitialSettings {
+    InitialSettings {
+        tags: vec![("team".to_owned(), "red".to_owned())],
+        ownership: Ownership::ObjectWriter,
+        acl: Some(Acl { owner: UserId::ROOT, grants: Vec::new() }),
+    }
+}
+
 /// Reserves the name with settings, calls `finish`, and checks that the bucket has them.
 async fn check_settings_after(finish: impl AsyncFnOnce(&Cluster)) {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
-    cluster.metadata().set_level_for_test(SystemChange::INITIAL_SETTINGS_LEVEL);
-    let settings = InitialSettings {
-        tags: vec![("team".to_owned(), "red".to_owned())],
-        ownership: Ownership::ObjectWriter,
-        acl: Some(Acl { owner: UserId::ROOT, grants: Vec::new() }),
-    };
-    reserve_with(&cluster, false, Some(settings.clone())).await;
+    reserve_with(&cluster, false, Some(settings())).await;
     finish(&cluster).await;
 
     let owner = UserId::ROOT.owner_key();
     let BucketRecord { id, tags, .. } = bucket(&cluster).await.unwrap();
     let access = cluster.metadata().read(Route::Owner(owner), move |view| query::bucket_policy(view, owner, id)).await;
     let access = access.unwrap().unwrap_or_default();
-    assert_eq!(InitialSettings { tags, ownership: access.ownership, acl: access.acl }, settings);
+    assert_eq!(InitialSettings { tags, ownership: access.ownership, acl: access.acl }, settings());
     let name = name_record(&cluster).await.unwrap();
     assert_eq!((name.pending, name.settings), (false, None));
     cluster.stop().await;
@@ -148,6 +156,17 @@ async fn an_interrupted_creation_keeps_its_tags_ownership_and_acl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_creation_has_its_settings() {
+    check_settings_after(async |cluster| {
+        let InitialSettings { tags, ownership, acl } = settings();
+        let new = NewBucket { tags, ownership, acl, ..NewBucket::default() };
+        let created = cluster.metadata().create_bucket_with(UserId::ROOT, NAME.to_owned(), new).await;
+        assert!(matches!(created, Ok(Outcome::BucketCreated { .. })), "{created:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_request_with_other_settings_finishes_an_interrupted_creation_and_is_refused() {
     check_settings_after(async |cluster| {
         assert_eq!(create(cluster).await, Outcome::Refused(Refusal::BucketOwnedByYou));
@@ -155,11 +174,23 @@ async fn a_request_with_other_settings_finishes_an_interrupted_creation_and_is_r
     .await;
 }
 
-/// The client lost the response in a crash, and repeats the request.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_creation_has_its_settings() {
+async fn a_request_adds_no_settings_to_the_creation_of_another() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
+    reserve(&cluster, false).await;
+    let new = NewBucket { tags: vec![("team".to_owned(), "red".to_owned())], ..NewBucket::default() };
+    let created = cluster.metadata().create_bucket_with(UserId::ROOT, NAME.to_owned(), new).await;
+    assert_eq!(created.unwrap(), Outcome::Refused(Refusal::BucketOwnedByYou));
+    assert_eq!(bucket(&cluster).await.unwrap().tags, []);
+    cluster.stop().await;
+}
+
+/// The client lost the response in a crash, and repeats the request.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_creation_has_its_settings_below_level_4() {
+    let engine = TestEngine::new();
+    let cluster = cluster_at(&engine, Level(3)).await;
     let reserved = reserve(&cluster, false).await;
     create_in_group(&cluster, reserved.reservation, reserved.reserved_ms, false).await;
     let tags = vec![("team".to_owned(), "red".to_owned())];
