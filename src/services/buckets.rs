@@ -92,12 +92,14 @@ impl BucketService {
         Ok(())
     }
 
-    /// Returns the bucket if it has all settings of `settings`, so that creating it again would change nothing.
+    /// Returns the bucket if it has all settings of `settings`, so that creating it again would change nothing. With
+    /// `is_acl_requested`, no ACL in `settings` means a private bucket, and otherwise any.
     pub async fn find_with_settings(
         &self,
         principal: &Principal,
         name: &BucketName,
         settings: &NewBucket,
+        is_acl_requested: bool,
     ) -> Result<Option<BucketRecord>> {
         let in_bucket = self
             .metadata
@@ -107,7 +109,7 @@ impl BucketService {
         let access = in_bucket.found.unwrap_or_default();
         let has_all = (bucket.object_lock.is_some() || !settings.object_lock)
             && (access.ownership == settings.ownership || settings.ownership == Ownership::Unset)
-            && (access.acl == settings.acl || settings.acl.is_none())
+            && (access.acl == settings.acl || !is_acl_requested)
             && (bucket.tags == settings.tags || settings.tags.is_empty());
         Ok(has_all.then_some(bucket))
     }

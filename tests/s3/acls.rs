@@ -55,6 +55,17 @@ fn grantees_and_permissions(grants: &[Grant]) -> Vec<(String, String)> {
     grants.iter().map(show).collect()
 }
 
+#[tokio::test]
+async fn a_public_bucket_cannot_be_created_again_as_a_private_one() {
+    let (client, private) = test_bucket().await;
+    let (_, public, _) = open_bucket().await;
+    let create = |bucket: &str, acl| client.create_bucket().bucket(bucket).set_acl(acl).send();
+    assert_eq!(code(&create(&public, Some(BucketCannedAcl::Private)).await), "BucketAlreadyOwnedByYou");
+    create(&public, Some(BucketCannedAcl::PublicReadWrite)).await.expect("it has that ACL");
+    create(&public, None).await.expect("no ACL is requested");
+    create(&private, Some(BucketCannedAcl::Private)).await.expect("it is private");
+}
+
 /// Terraform reads the ACL of every bucket, and many clients set the default one.
 #[tokio::test]
 async fn everything_is_private_to_its_owner_by_default() {

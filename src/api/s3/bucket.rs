@@ -167,10 +167,10 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
     if let Some(restricted) = &request.restricted {
         authorize_creation(restricted, &new, requested_acl.as_ref(), requested_ownership)?;
     }
+    let may_repeat =
+        || may_be_created_again(services, &request.options, &request.principal, &bucket, &new, requested_acl.is_some());
     match services.buckets.create(&request.principal, &bucket, new.clone()).await {
-        Err(Error::Refused(Refusal::BucketOwnedByYou))
-            if may_exist
-                && may_be_created_again(services, &request.options, &request.principal, &bucket, &new).await? => {}
+        Err(Error::Refused(Refusal::BucketOwnedByYou)) if may_exist && may_repeat().await? => {}
         created => {
             created?;
             services.live_events.bucket_changed(BUCKET_CREATED, &request.principal, bucket.as_str());
@@ -218,8 +218,9 @@ async fn may_be_created_again(
     principal: &Principal,
     name: &BucketName,
     new: &NewBucket,
+    is_acl_requested: bool,
 ) -> Result<bool> {
-    let existing = services.buckets.find_with_settings(principal, name, new).await?;
+    let existing = services.buckets.find_with_settings(principal, name, new, is_acl_requested).await?;
     let requested_region = if new.location.is_empty() { &options.region } else { &new.location };
     Ok(requested_region == LENIENT_REGION
         && existing.is_some_and(|bucket| options.region_of(&bucket) == LENIENT_REGION))
