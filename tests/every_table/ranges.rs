@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use onggi_cluster::id::{BucketId, RequestId, UserId};
-use onggi_cluster::metadata::bucket_range::message::{Message, MessageRecord};
+use onggi_cluster::metadata::bucket_range::message::{LinkRecord, Message, MessageRecord};
 use onggi_cluster::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeChange, RangeMove, Replaces};
 use onggi_cluster::metadata::key::table::Delete;
 use onggi_cluster::metadata::key::{BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey};
@@ -18,7 +18,7 @@ use onggi_types::format::Record;
 use tempfile::TempDir;
 
 use crate::buckets::{BOUNDARY, Bucket, REPLICATED};
-use crate::records::Records;
+use crate::records::{Records, Row};
 use crate::store::{COMPRESSED, LARGE, SMALL, Store, eventually};
 use crate::{check_master_key, check_quota, check_references, check_saving, check_split};
 
@@ -184,13 +184,20 @@ fn rename(range: BucketSpace, source: &str, target: &str, token: Option<&str>) -
     }
 }
 
+/// A message of a move also has a row for some time after its acknowledgement.
+fn is_waiting_message(records: &Records, row: &Row) -> bool {
+    let Key::Owner(space, OwnerTableKey::Message { to, number }) = row.key else { return false };
+    let link = records.rows().find(|row| row.key == Key::Owner(space, OwnerTableKey::Link(to))).unwrap();
+    number > LinkRecord::from_bytes(&link.value).unwrap().acknowledged
+}
+
 /// Checks that the tables of `IN_FLIGHT` are filled, and that a message of each kind waits.
 fn check_in_flight(records: &Records) {
     for table in IN_FLIGHT {
         assert!(records.tables().any(|filled| filled == table), "{table} has no record");
     }
     let mut kinds = BTreeSet::new();
-    for row in records.rows().filter(|row| matches!(row.key, Key::Owner(_, OwnerTableKey::Message { .. }))) {
+    for row in records.rows().filter(|row| is_waiting_message(records, row)) {
         kinds.insert(match MessageRecord::from_bytes(&row.value).unwrap().message {
             Message::Settings { .. } => "settings",
             Message::Parcel(_) => {
@@ -206,6 +213,16 @@ fn check_in_flight(records: &Records) {
     assert_eq!(kinds, BTreeSet::from(["settings", "parcel", "loans", "write", "renamed"]));
 }
 
+/// Waits until the kept messages are deleted. They name blobs without referencing them.
+async fn records_without_messages(store: &Store) -> Records {
+    eventually("the kept messages are deleted", async || {
+        let records = store.records().await;
+        records.tables().filter(|table| *table == "OwnerTableKey::Message").map(str::to_owned).collect()
+    })
+    .await;
+    store.records().await
+}
+
 async fn check_restore(master_key: &str, backup: &Path, home: BucketSpace, mut expected: BTreeMap<String, String>) {
     let restored = Store::start("restored", Some(master_key)).await;
     restored.admin(&["backup", "restore", backup.to_str().unwrap()]);
@@ -217,9 +234,11 @@ async fn check_restore(master_key: &str, backup: &Path, home: BucketSpace, mut e
         expected.insert("d".to_owned(), renamed);
     }
     assert_eq!(objects, expected);
-    for table in ["OwnerTableKey::Message", "BucketKey::NameLock", "BucketKey::NameIndex"] {
+    assert!(!records.rows().any(|row| is_waiting_message(&records, row)), "a message still waits");
+    for table in ["BucketKey::NameLock", "BucketKey::NameIndex"] {
         assert!(records.tables().all(|filled| filled != table), "{table} still has records");
     }
+    let records = records_without_messages(&restored).await;
     check_references(&records);
     check_quota(&records);
     check_saving(&restored).await;
@@ -260,6 +279,6 @@ async fn check_losses(master_key: &str, backup: &Path) {
         list["lost"].as_array().unwrap().iter().map(|item| item["bytes"].as_u64().unwrap()).collect();
     listed.sort_unstable();
     assert_eq!(listed, [LARGE, LARGE, LARGE, LARGE, COMPRESSED].map(|bytes| bytes as u64), "{list:#}");
-    check_references(&restored.records().await);
+    check_references(&records_without_messages(&restored).await);
     restored.stop().await;
 }
