@@ -68,7 +68,7 @@ async fn check_every_table(is_divided: bool) {
     wait_until_idle(&home).await;
 
     check_quota(&home.records().await);
-    check_references(&home.records().await);
+    check_references(&ranges::records_without_messages(&home).await);
     check_compressed_blobs(&home.records().await);
     check_saving(&home).await;
     check_master_key(&home, place.path()).await;

@@ -214,7 +214,7 @@ fn check_in_flight(records: &Records) {
 }
 
 /// Waits until the kept messages are deleted. They name blobs without referencing them.
-async fn records_without_messages(store: &Store) -> Records {
+pub async fn records_without_messages(store: &Store) -> Records {
     eventually("the kept messages are deleted", async || {
         let records = store.records().await;
         records.tables().filter(|table| *table == "OwnerTableKey::Message").map(str::to_owned).collect()

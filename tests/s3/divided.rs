@@ -5,7 +5,11 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use http::header::LOCATION;
+use onggi_cluster::metadata::key::{self, Key, OwnerTableKey};
 use onggi_services::{BucketName, CredentialCheck, ObjectKey, Services};
+use onggi_storage_engine::rocks::{Direction, KeyRange};
+
+use crate::support::Server;
 
 /// They lie between the names that tests use together, such as `from` and `to`. The favourite name, `k`, is not in the
 /// bucket's home.
@@ -43,6 +47,26 @@ pub async fn divide(services: Services, bucket: BucketName) {
     let divided = services.key_ranges.layout(&bucket).await.unwrap();
     assert!(divided.ranges.len() > BOUNDARIES.len(), "a split of {bucket} has ended early");
     record(&bucket);
+}
+
+/// The source of a split keeps its messages for a few seconds after the split has ended.
+pub async fn wait_until_parcels_are_deleted(server: &Server) {
+    let deadline = Instant::now() + SPLIT_WAIT_MAX;
+    while has_messages(server) {
+        assert!(Instant::now() < deadline, "the kept parcels are not deleted");
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn has_messages(server: &Server) -> bool {
+    let snapshot = server.cluster.engine().metadata_store().snapshot();
+    let mut scan = snapshot.scan(&KeyRange::all(), Direction::Forward);
+    while let Some((key, _)) = scan.next_entry().unwrap() {
+        if matches!(key::parse(key), Ok(Key::Owner(_, OwnerTableKey::Message { .. }))) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Adds a line to the list that `make test-key-ranges` counts.

@@ -27,6 +27,7 @@ use routes::{BUCKET, Fixture};
 use signer::{Proof, Signer};
 use wire::{Answer, Connection, Wire};
 
+use crate::divided::wait_until_parcels_are_deleted;
 use crate::support::{Server, client_with, start_with_fixed_ranges};
 
 /// Error codes of requests that were not authenticated.
@@ -228,6 +229,8 @@ impl World {
         let shut_out = revoked_keys(&server).await;
         let client = client_with(&server.endpoint(), &server.access_key, &server.secret);
         let fixture = Fixture::prepare(&client).await;
+        // The splits of new buckets would otherwise still change the state.
+        wait_until_parcels_are_deleted(&server).await;
         let signer = Signer::new(&server.access_key, &server.secret);
         Self { host: server.address.to_string(), server, signer, fixture, shut_out }
     }
