@@ -303,7 +303,7 @@ impl Delivery<'_> {
         let mut versions = Vec::new();
         for (clock, source) in batch {
             let tiers = match &source {
-                Source::Version(version) => ObjectTiers::of(version),
+                Source::Version(version) => ObjectTiers::from_version(version),
                 Source::Tags { .. } => ObjectTiers::default(),
             };
             let Some(read) = self.sender.unless_tier_is_down(self.bucket(), &tiers, self.read_whole(source)).await

@@ -53,7 +53,7 @@ impl<'a> LargeTransfer<'a> {
     pub async fn send(&self) -> DeliveryResult {
         let parts = self.source.parts.iter().map(|part| &part.content);
         let _pin = self.delivery.sender.data.pin(parts.chain([&self.source.content]));
-        let tiers = ObjectTiers::of(&self.source);
+        let tiers = ObjectTiers::from_version(&self.source);
         let sending = self.try_to_send().boxed();
         let Some(sent) = self.delivery.sender.unless_tier_is_down(self.delivery.bucket(), &tiers, sending).await else {
             return DeliveryResult::Waiting(TIER_IS_DOWN.to_owned());

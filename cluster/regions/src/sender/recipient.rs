@@ -195,7 +195,7 @@ impl Recipient<'_> {
                 if are_bytes_sent
                     && !down.is_empty()
                     && let Some(Source::Version(version)) = Source::read(view, owner, bucket, &row)?
-                    && ObjectTiers::of(&version).needs_any(&down)
+                    && ObjectTiers::from_version(&version).needs_any(&down)
                 {
                     continue;
                 }

@@ -44,7 +44,7 @@ impl ObjectTiers {
         }
     }
 
-    pub fn of(version: &SourceVersion) -> Self {
+    pub fn from_version(version: &SourceVersion) -> Self {
         Self::new(&version.content, &version.parts, &version.fallbacks)
     }
 
