@@ -92,8 +92,8 @@ impl BucketService {
         Ok(())
     }
 
-    /// Returns the bucket if it has all settings of `settings`, so that creating it again would change nothing. With
-    /// `is_acl_requested`, no ACL in `settings` means a private bucket, and otherwise any.
+    /// Returns the bucket if it has all settings of `settings`, so that creating it again would change nothing. The ACL
+    /// is compared only if `is_acl_requested`, because a private bucket and a request without an ACL both have `None`.
     pub async fn find_with_settings(
         &self,
         principal: &Principal,

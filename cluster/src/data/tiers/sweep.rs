@@ -322,7 +322,7 @@ impl TierSweeper {
         failure.map_or(Ok(found), Err)
     }
 
-    /// Also returns the error of a group whose blobs were skipped.
+    /// Like `scan`, but returns the error of a skipped group beside the result, so that the listing is not repeated early.
     async fn scan_available_groups(&self, tier: &TierRecord) -> Result<(TierScan, Option<Error>)> {
         let may_delete = !self.awaits_marks(tier);
         let marks = self.parts.blobs.check_sole_user(tier).await?;
