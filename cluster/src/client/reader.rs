@@ -393,14 +393,17 @@ impl Reader {
         if let Some(leader) = self.routing.local_group(group).ok().filter(|replica| replica.is_leader()) {
             return self.await_replicas_on(&leader, owner).await;
         }
+        let mut failure = Error::new(ErrorKind::Unavailable, format!("group {} has no leader", group.0));
         for node in placement.replicas(group).into_iter().filter(|node| *node != self.routing.node) {
             let request = vec![AwaitReplicasRequest { group, owner }.to_bytes()];
             match self.routing.peers.call(node, Method::AWAIT_REPLICAS, request, ATTEMPT_TIME_MAX).await {
-                Err(error) if error.kind() == ErrorKind::NotLeader => {}
-                answer => return answer.map(drop),
+                Ok(_) => return Ok(()),
+                // A follower answers `NotFound` if its disk is slow, or if the group is still to be moved there.
+                Err(error) if matches!(error.kind(), ErrorKind::NotLeader | ErrorKind::NotFound) => {}
+                Err(error) => failure = error,
             }
         }
-        Err(Error::new(ErrorKind::Unavailable, format!("group {} has no leader", group.0)))
+        Err(failure)
     }
 
     /// Fails with `NotLeader` unless this replica leads its group.
