@@ -127,7 +127,12 @@ impl MetadataClient {
 
     /// Deletes the kept messages that the receiver has seen. Fails unless all replicas of its group are up to date.
     pub(crate) async fn delete_kept(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
+        let link = self.read(Route::Owner(from), move |view| query::link(view, from, to)).await?;
         let through = self.last_received(from, to).await?;
+        // The receiver may have lost them all. The job would then write an entry every second until they are delivered.
+        if link.kept_numbers().is_none_or(|numbers| through < *numbers.start()) {
+            return Ok(());
+        }
         self.inner.reader.await_replicas(to).await?;
         self.delete_kept_through(from, to, through).await
     }
