@@ -193,9 +193,26 @@ impl RangeBalancer {
         Ok(())
     }
 
-    async fn kept_messages(&self, owner: OwnerKey) -> Result<u64> {
-        let links = self.parts.metadata.read(Route::Owner(owner), move |view| query::links(view, owner)).await?;
-        Ok(links.iter().filter_map(|(_, link)| link.kept).map(|kept| kept.last - kept.first + 1).sum())
+    /// Returns whether the range keeps too many messages to begin a move. It warns if they wait for a disk that is down.
+    async fn keeps_too_many_messages(&self, range: &StoredRange, history: &mut History) -> Result<bool> {
+        let metadata = &self.parts.metadata;
+        let owner = range.space.owner;
+        let links = metadata.read(Route::Owner(owner), move |view| query::links(view, owner)).await?;
+        let kept: u64 = links.iter().filter_map(|(_, link)| link.kept).map(|kept| kept.last - kept.first + 1).sum();
+        if kept <= KEPT_MESSAGES_MAX {
+            return Ok(false);
+        }
+        let waits_for_disk = links.iter().any(|(to, link)| link.kept.is_some() && !metadata.reaches_all_voters(*to));
+        if waits_for_disk && !std::mem::replace(&mut history.has_warned_of_parcels, true) {
+            tracing::warn!(
+                user = range.home.user().0,
+                bucket = range.home.bucket.0,
+                range = range.space.bucket.0,
+                "a key range is not split or merged again until every replica of its last targets has their records: start \
+                 or drain the disks that are down"
+            );
+        }
+        Ok(true)
     }
 
     async fn move_if_due(
@@ -221,7 +238,7 @@ impl RangeBalancer {
         if map.is_moving(range.space.bucket) || map.moves.len() >= MOVES_MAX {
             return Ok(());
         }
-        if self.kept_messages(range.space.owner).await? > KEPT_MESSAGES_MAX {
+        if self.keeps_too_many_messages(range, history).await? {
             return Ok(());
         }
         if map.ids().len() >= RANGES_MAX && action != Some(Action::Merge) {

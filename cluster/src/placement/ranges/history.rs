@@ -36,6 +36,8 @@ pub(super) struct History {
     pub(super) next_attempt: Option<Instant>,
     /// Whether the log says that the range is too large, and that its bucket can have no further range.
     pub(super) has_warned_of_size: bool,
+    /// Whether the log says that the range's move waits for the deletion of its kept parcels.
+    pub(super) has_warned_of_parcels: bool,
     /// What was last read of the other ranges, and when that expires.
     other_ranges: Option<(OtherRanges, Instant)>,
 }
@@ -69,6 +71,7 @@ impl History {
             self.attempts = 0;
             self.next_attempt = None;
             self.has_warned_of_size = false;
+            self.has_warned_of_parcels = false;
         }
         if !limits.is_busy(range) {
             self.busy = None;
