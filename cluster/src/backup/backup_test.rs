@@ -314,6 +314,27 @@ async fn a_backup_does_not_accept_a_message_that_its_sender_has_lost() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_does_not_leave_out_a_kept_parcel_that_its_target_has_lost() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let metadata = cluster.metadata();
+    let home = create_bucket(&metadata).await;
+    // The target takes the key of a deleted bucket, so that the system group knows it.
+    metadata.create_bucket(UserId::ROOT, "other".to_owned(), String::new()).await.unwrap();
+    let target = home.sibling(BucketId::spread(2));
+    metadata.delete_bucket(UserId::ROOT, "other".to_owned()).await.unwrap();
+    split(&metadata, home).await;
+    let epoch = metadata.range_map(home).await.unwrap().unwrap().epoch + 1;
+    let goal = Goal::Boundary("g".to_owned());
+    let range_move = RangeMove { epoch, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
+    let step = RangeChange::StepMove { home: home.bucket, range_move, delivered: None, limit: ParcelLimit::FIRST };
+    metadata.commit_range(home.owner, step).await.unwrap();
+    metadata.commit_range(home.owner, RangeChange::Acknowledge { to: target.owner, through: 2 }).await.unwrap();
+    assert_waits_for_reconciliation(&backups).await;
+    cluster.stop().await;
+}
+
 /// Restores a bucket without its range from `m` on, and does not finish the restore. Returns the bucket's home.
 async fn restore_with_gap(restored: &Backups) -> BucketSpace {
     let engine = TestEngine::new();

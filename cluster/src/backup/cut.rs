@@ -71,12 +71,13 @@ struct Facts {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Conflict {
     Messages { direction: Direction, acknowledged: u64, received: u64, sent: u64 },
+    LostParcels { direction: Direction, received: u64 },
     Settings { range: BucketSpace, version: u64, home_version: u64 },
 }
 
 impl Conflict {
-    /// Returns whether a reconciliation leaves this conflict in the records. A receiver that has lost messages stays
-    /// behind its sender until the next one. That is harmless, because it accepts any higher number.
+    /// Returns whether a reconciliation leaves this conflict in the records. A receiver that has lost messages which
+    /// are not kept stays behind its sender until the next one. That is harmless, because it accepts any higher number.
     fn outlasts_reconciliation(&self) -> bool {
         matches!(self, Self::Messages { acknowledged, received, .. } if received < acknowledged)
     }
@@ -212,9 +213,11 @@ impl Facts {
     fn conflicts(&self) -> BTreeSet<Conflict> {
         let mut conflicts = BTreeSet::new();
         for (from, to) in self.links.keys().flat_map(|&(owner, peer)| [(owner, peer), (peer, owner)]) {
-            let LinkRecord { acknowledged, sent, .. } = self.link(from, to);
+            let at_sender @ LinkRecord { acknowledged, sent, .. } = self.link(from, to);
             let received = self.link(to, from).received;
-            if !(acknowledged..=sent).contains(&received) {
+            if at_sender.kept_numbers().is_some_and(|kept| received < *kept.end()) {
+                conflicts.insert(Conflict::LostParcels { direction: (from, to), received });
+            } else if !(acknowledged..=sent).contains(&received) {
                 conflicts.insert(Conflict::Messages { direction: (from, to), acknowledged, received, sent });
             }
         }
