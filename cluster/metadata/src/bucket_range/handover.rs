@@ -176,6 +176,7 @@ fn send_parcel(
         names: packed.names,
         rows: packed.rows,
         has_more,
+        lost_since: bucket.draft.recovery.lost_since,
     };
     moving.last_message = message::send(bucket.draft, space.owner, target.owner, Message::Parcel(parcel))?;
     Ok(match &range_move.goal {

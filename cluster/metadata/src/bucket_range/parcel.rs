@@ -36,6 +36,8 @@ pub struct Parcel {
     pub rows: Vec<MovedRow>,
     /// Whether further parcels bring more rows of these names. The target takes them over with the last one.
     pub has_more: bool,
+    /// The `RecoveryState::lost_since` of the source's group, which says how outdated the rows may be.
+    pub lost_since: Option<u64>,
 }
 
 /// A row as the source had stored it. Its contents are replaced by those of the cargo.
@@ -240,9 +242,10 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     let mirrored_names = if mirrors.is_empty() { BTreeSet::new() } else { names_with_versions(&parcel.rows)? };
     let plan = |refill: &Refill| RefillPlan::new(&bucket, refill.destination, refill.with_replicas, refill.repair);
     let plans: Vec<RefillPlan> = refills.iter().map(plan).collect();
+    let is_later_state = bucket.draft.recovery.is_outdated_by(parcel.lost_since);
     for row in parcel.rows {
         if is_merged {
-            merge_row(&mut bucket, row, &plans)?;
+            merge_row(&mut bucket, row, &plans, is_later_state)?;
         } else {
             put_row(&mut bucket, row, &plans)?;
         }
@@ -273,14 +276,20 @@ fn names_with_versions(rows: &[MovedRow]) -> Result<BTreeSet<String>> {
 }
 
 /// Stores a row among those that the range may have of the same name. A row that is left out returns no loan, because
-/// the reconciliation counts the loans afterwards.
-fn merge_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {
+/// the reconciliation counts the loans afterwards. With `is_later_state`, the row of a version replaces that of the same
+/// version here, whose tags or bytes may be outdated.
+fn merge_row(
+    bucket: &mut BucketDraft<'_, '_>,
+    row: MovedRow,
+    plans: &[RefillPlan],
+    is_later_state: bool,
+) -> Result<()> {
     let Key::Bucket(_, table) = key::parse(&row.key)? else { return put_row(bucket, row, plans) };
     match table {
         BucketKey::Object { key } | BucketKey::Version { key, .. } => {
-            if bucket.make_room_for(&key, &VersionRecord::from_bytes(&row.value)?)? {
+            if let Some(lock) = bucket.make_room_for(&key, &VersionRecord::from_bytes(&row.value)?, is_later_state)? {
                 let version = unload_version(bucket, &key, row, plans)?;
-                bucket.insert(&key, &version)?;
+                bucket.insert(&key, &VersionRecord { lock, ..version })?;
             }
             Ok(())
         }

@@ -70,6 +70,13 @@ impl RecoveryState {
         self.round > 0
     }
 
+    /// Returns whether a parcel from a group with this `lost_since` has the later state of the names that this group has too.
+    /// The group that has given them up has lost its entries from an earlier clock on, because its parcel has raised the
+    /// clock of the other. In a tie, the parcel wins: a repair moves a range into the one that still spans it.
+    pub(crate) fn is_outdated_by(self, lost_since: Option<u64>) -> bool {
+        self.is_reconciling() && self.lost_since.unwrap_or(u64::MAX) <= lost_since.unwrap_or(u64::MAX)
+    }
+
     pub(crate) fn check_round(self, round: u64) -> Result<(), Refusal> {
         if self.round == round && self.is_reconciling() { Ok(()) } else { Err(Refusal::InvalidMove) }
     }

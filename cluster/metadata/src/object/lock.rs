@@ -44,6 +44,16 @@ impl ObjectLock {
     pub fn is_in_force(&self, earliest_ms: u64) -> bool {
         check_removal(self, false, earliest_ms).is_err()
     }
+
+    /// Returns the lock that protects a version wherever either does. A compliance retention that is in force is kept as it
+    /// is, because nobody could shorten it again.
+    pub(crate) fn or_stronger(self, other: Self, earliest_ms: u64) -> Self {
+        let strength = |retention: &Retention| (retention.is_in_force(true, earliest_ms), retention.until_s);
+        Self {
+            retention: self.retention.into_iter().chain(other.retention).max_by_key(strength),
+            legal_hold: self.legal_hold.max(other.legal_hold),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
@@ -190,5 +200,22 @@ impl DefaultRetention {
             RetentionPeriod::Years(years) => u64::from(years) * YEAR_DAYS,
         };
         Retention { mode: self.mode, until_s: now_ms.div_ceil(1000) + days * DAY_S }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stronger_of_two_locks_has_any_hold_and_the_retention_that_protects_more() {
+        let lock = |mode, until_s, legal_hold| ObjectLock { retention: Some(Retention { mode, until_s }), legal_hold };
+        let compliance = lock(RetentionMode::Compliance, 20, Some(false));
+        let governance = lock(RetentionMode::Governance, 30, Some(true));
+        for (one, other) in [(compliance, governance), (governance, compliance)] {
+            assert_eq!(one.or_stronger(other, 10_000), ObjectLock { legal_hold: Some(true), ..compliance });
+            assert_eq!(one.or_stronger(other, 25_000), governance);
+            assert_eq!(one.or_stronger(ObjectLock::NONE, 10_000), one);
+        }
     }
 }

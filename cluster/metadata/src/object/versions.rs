@@ -3,6 +3,8 @@
 //! Invariant: `object` holds the latest version unless that is a delete marker, and `version` holds all others. A row
 //! in `null_version` says that the null version is in `version`, and under which id.
 
+use std::cmp::Ordering;
+
 use onggi_types::format::Level;
 
 use crate::apply::Decision;
@@ -137,20 +139,34 @@ impl BucketDraft<'_, '_> {
         Ok(())
     }
 
-    /// Prepares to `insert` a version from another key range, and removes the null version that it replaces. Returns
-    /// `false` if the version is here already, or was replaced itself.
-    pub(crate) fn make_room_for(&mut self, key: &str, record: &VersionRecord) -> Result<bool> {
+    /// Prepares to `insert` a version from another key range, and returns the lock to insert it with. It removes the null
+    /// version that this one replaces, or an earlier state of the same version. Returns `None` if the record that is here
+    /// stays. Of two states of a version, either may have the later lock, so the stronger one counts.
+    pub(crate) fn make_room_for(
+        &mut self,
+        key: &str,
+        record: &VersionRecord,
+        is_later_state: bool,
+    ) -> Result<Option<ObjectLock>> {
         let selector = if record.is_null { VersionSelector::Null } else { VersionSelector::Id(record.version) };
         let found = query::version(self.draft.view(), self.space.owner, self.space.bucket, key, selector)?;
-        let Some((existing, was_latest)) = found else { return Ok(true) };
-        if existing.version >= record.version {
-            return Ok(false);
+        let Some((existing, was_latest)) = found else { return Ok(Some(record.lock)) };
+        let lock = match record.version.cmp(&existing.version) {
+            Ordering::Less => return Ok(None),
+            Ordering::Equal => existing.lock.or_stronger(record.lock, self.draft.earliest_ms),
+            Ordering::Greater => record.lock,
+        };
+        if record.version == existing.version && !is_later_state {
+            if lock != existing.lock {
+                self.replace_in_place(key, &VersionRecord { lock, ..existing })?;
+            }
+            return Ok(None);
         }
         self.unlink(key, &existing)?;
         if was_latest {
             self.promote(key, existing.version)?;
         }
-        Ok(true)
+        Ok(Some(lock))
     }
 
     /// Removes one version for good, unless it is locked. If it was the latest, the next newest becomes the latest.

@@ -22,6 +22,7 @@ use crate::field::Record;
 use crate::id::{BlobId, BucketId, OwnerKey, VersionId};
 use crate::key::BucketSpace;
 use crate::lifecycle::ExpireVersions;
+use crate::object::VersionKind;
 use crate::object::command::{CopyObject, DeleteObject, NewContent, VersionSelector, WriteCondition};
 use crate::object::lock::ObjectLock;
 use crate::outcome::{Outcome, Refusal};
@@ -268,6 +269,55 @@ fn no_old_version_is_lost_with_the_entries_of_moves() {
         groups.recount_loans(&keys);
         assert_eq!(groups.stored_versions(&keys), versions);
         assert_eq!(Rows::check(&groups).referenced_blobs().len(), NAMES.len());
+    }
+}
+
+/// Returns groups in which `n` has moved twice, each time to another group, and has then got a legal hold and a tag. The
+/// last command is another one of that group.
+fn history_of_a_hold(edge: Edge) -> Groups {
+    let mut groups = Groups::new(true);
+    groups.set(BucketSetting::Versioning(Versioning::Enabled));
+    groups.set(BucketSetting::ObjectLock(None));
+    groups.put_blob("n");
+    groups.keep_checkpoints();
+    let (first, unused, second) = if edge == Edge::Upper { ("g", "b", "m") } else { ("t", "y", "o") };
+    let middle = groups.split(edge, at(first));
+    groups.split(edge, at(unused));
+    let split = groups.begin_move(middle.bucket, edge, at(second)).unwrap();
+    groups.run_move(&split);
+    let holder = groups.holder("n").unwrap();
+    let version = versions_of(groups.view(holder.owner), holder, "n")[0].record.version;
+    let hold = OwnerChange::SetLegalHold { bucket: holder.bucket, key: "n".to_owned(), version, is_on: true };
+    groups.commit(holder.owner, hold);
+    let tags = vec![("state".to_owned(), "later".to_owned())];
+    let version = VersionSelector::Id(version);
+    groups
+        .commit(holder.owner, OwnerChange::SetObjectTags { bucket: holder.bucket, key: "n".to_owned(), version, tags });
+    groups.commit_range(holder.owner, RangeChange::CheckSpace);
+    groups
+}
+
+#[test]
+fn an_outdated_record_of_a_version_does_not_undo_its_legal_hold_or_its_tags() {
+    for edge in [Edge::Lower, Edge::Upper] {
+        let last = history_of_a_hold(edge).checkpoints() - 1;
+        // If both commands are of one group, the last one counts, so the hold itself is never discarded.
+        for first in 0..last {
+            println!("{edge:?}, discarded from command {first} on");
+            let mut groups = history_of_a_hold(edge);
+            let keys = groups.keys();
+            groups.discard_entries_of_several(&[first, last]);
+            groups.settle_messages(&keys);
+            groups.reconcile_bucket(&keys);
+            groups.recount_loans(&keys);
+
+            assert_eq!(Rows::check(&groups).referenced_blobs().len(), 1);
+            let holder = groups.holder("n").unwrap();
+            let versions = versions_of(groups.view(holder.owner), holder, "n");
+            let [listed] = &versions[..] else { panic!("{versions:?}") };
+            let VersionKind::Object(object) = &listed.record.kind else { panic!("{listed:?}") };
+            assert_eq!((listed.record.lock.legal_hold, object.tags.len()), (Some(true), 1));
+        }
     }
 }
 
