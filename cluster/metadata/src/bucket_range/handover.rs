@@ -171,6 +171,7 @@ fn send_parcel(
     send_settings(bucket, range, target)?;
     let parcel = Parcel {
         target: target.bucket,
+        bucket_name: bucket.record.name.clone(),
         settings_version: range.shared.version,
         refills: running_refills(bucket, &packed.names)?,
         names: packed.names,

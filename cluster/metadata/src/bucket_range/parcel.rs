@@ -9,6 +9,7 @@ use bytes::Bytes;
 use onggi_types::format::Record;
 
 use crate::apply::{Decision, Draft};
+use crate::bucket::BucketRecord;
 use crate::bucket::draft::{BucketDraft, signed};
 use crate::bucket_range::cargo::{self, Cargo};
 use crate::bucket_range::{NameRange, Refill};
@@ -28,6 +29,8 @@ use crate::view::KeyRange;
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct Parcel {
     pub target: BucketId,
+    /// After a recovery has discarded the creation of a home, another bucket may get its id.
+    pub bucket_name: String,
     pub names: NameRange,
     /// The version of the source's settings. The names have missed the resyncs of later versions.
     pub settings_version: u64,
@@ -212,7 +215,7 @@ fn count_queued(bucket: &mut BucketDraft<'_, '_>, key: &Key, value: &[u8], sign:
 /// the loans.
 pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> Decision<()> {
     let space = BucketSpace::new(owner, parcel.target);
-    if !draft.exists(&space.bucket())? {
+    if draft.get::<BucketRecord>(&space.bucket())?.is_none_or(|record| record.name != parcel.bucket_name) {
         let mut cargos = parcel.rows.into_iter().flat_map(|row| [row.cargo].into_iter().chain(row.archived));
         return Ok(cargos.try_for_each(|cargo| cargo::discard(draft, space, cargo))?);
     }

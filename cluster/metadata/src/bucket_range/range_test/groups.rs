@@ -86,6 +86,13 @@ fn new_group(number: u64) -> TestGroup {
 
 impl Groups {
     pub(super) fn new(is_spread: bool) -> Self {
+        let mut groups = Self::with_checkpoints(is_spread);
+        groups.checkpoints = None;
+        groups
+    }
+
+    /// Like `new`. The first checkpoint is the state before the main bucket was created.
+    pub(super) fn with_checkpoints(is_spread: bool) -> Self {
         let mut system = TestGroup::new();
         system.level = Level::NEWEST;
         system.commit_system(initialization());
@@ -105,6 +112,7 @@ impl Groups {
             checkpoints: None,
         };
         groups.commit(owner(), OwnerChange::create_bucket("sibling".to_owned(), String::new()));
+        groups.keep_checkpoints();
         let create = OwnerChange::CreateBucket {
             spread,
             name: "main".to_owned(),

@@ -322,6 +322,24 @@ fn an_outdated_record_of_a_version_does_not_undo_its_legal_hold_or_its_tags() {
 }
 
 #[test]
+fn a_kept_parcel_does_not_enter_another_bucket_that_has_got_the_id_of_its_home() {
+    let mut groups = Groups::with_checkpoints(false);
+    let home = groups.home;
+    groups.put_blob("x");
+    // The first key after the user's own is in the same group.
+    groups.split(Edge::Upper, at("y"));
+    let upper = groups.split(Edge::Upper, at("m"));
+    let merge = groups.begin_move(upper.bucket, Edge::Lower, Goal::All).unwrap();
+    groups.run_move(&merge);
+    groups.discard_entries(0);
+    let created = groups.commit(home.owner, OwnerChange::create_bucket("other".to_owned(), String::new()));
+    assert_eq!(created, Outcome::BucketCreated { bucket: home.bucket });
+
+    groups.deliver_lost();
+    assert!(versions_of(groups.view(home.owner), home, "x").is_empty());
+}
+
+#[test]
 fn a_lender_that_has_lost_a_copy_frees_nothing_before_the_loans_are_counted() {
     let mut groups = Groups::new(true);
     let home = groups.home;
