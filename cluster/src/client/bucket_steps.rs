@@ -229,8 +229,7 @@ impl MetadataClient {
             self.finish_creation(&name, &record, &InitialSettings::default(), true).await?;
         }
         let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
-            self.release_bucket_name(&name, record.reservation).await?;
-            return Ok(Outcome::Refused(Refusal::NoSuchBucket));
+            return self.release_name_without_bucket(&name, &record).await;
         };
         let uploads = Box::pin(self.mirror_uploads(BucketSpace::new(record.key(), bucket))).await?;
         self.commit(Change::System(SystemChange::MarkDropped { user: owner, bucket })).await?;
@@ -258,8 +257,7 @@ impl MetadataClient {
         };
         let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
             // An earlier deletion stopped after step 1.
-            self.release_bucket_name(&name, record.reservation).await?;
-            return Ok(Outcome::Refused(Refusal::NoSuchBucket));
+            return self.release_name_without_bucket(&name, &record).await;
         };
         let change = Change::Owner { owner: record.key(), change: OwnerChange::DeleteBucket { bucket } };
         let uploads = Box::pin(self.mirror_uploads(BucketSpace::new(record.key(), bucket))).await?;
@@ -299,6 +297,17 @@ impl MetadataClient {
     async fn release_bucket_name(&self, name: &str, reservation: RequestId) -> Result<Outcome> {
         let release = SystemChange::ReleaseBucketName { name: name.to_owned(), reservation };
         self.commit(Change::System(release)).await
+    }
+
+    /// Returns the refusal for a request to the missing bucket. The name stays if a reconciliation may bring that back.
+    async fn release_name_without_bucket(&self, name: &str, record: &BucketNameRecord) -> Result<Outcome> {
+        // The round may also have created it since the caller's read.
+        let may_return = Box::pin(self.may_have_lost_home(record.key())).await?;
+        if may_return || self.bucket_id(record.key(), name).await?.is_some() {
+            return Ok(Outcome::Refused(Refusal::RangeBusy));
+        }
+        self.release_bucket_name(name, record.reservation).await?;
+        Ok(Outcome::Refused(Refusal::NoSuchBucket))
     }
 
     async fn name_record(&self, name: &str) -> Result<Option<BucketNameRecord>> {
@@ -375,7 +384,7 @@ impl MetadataClient {
         if let Some(record) = self.name_record(name).await?.filter(|record| !record.pending)
             && self.bucket_id(record.key(), name).await?.is_none()
         {
-            self.release_bucket_name(name, record.reservation).await?;
+            self.release_name_without_bucket(name, &record).await?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ mod given_up;
 mod items;
 mod leftovers;
 mod listing;
+mod lost_homes;
 mod map_cache;
 mod moves;
 mod pace;

@@ -12,10 +12,12 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 use crate::client::ranges::Interest;
+use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
 use crate::id::{BucketId, GroupId, OwnerKey, UserId};
 use crate::metadata::bucket_range::map::RangeMapRecord;
+use crate::metadata::bucket_range::recovery::Stage;
 use crate::metadata::bucket_range::{RangeChange, RangeMove, query};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::RangeRecord;
@@ -274,7 +276,26 @@ impl MetadataClient {
         is_idle && found.len() == found_before
     }
 
+    /// Returns the key that gets the messages of a task. For a rename, only the home matters among its possible targets.
+    async fn receiver_of(&self, task: Task, range_move: Option<&RangeMove>) -> Result<Option<OwnerKey>> {
+        Ok(match task {
+            Task::Move { home, .. } => range_move.map(|range_move| home.sibling(range_move.target).owner),
+            Task::Deliver { to, .. } => Some(to),
+            Task::FinishRename(range) => {
+                let home = self.bucket_record(range).await?.map(|record| range.sibling(record.home_id()).owner);
+                home.filter(|home| self.reaches_owner(*home))
+            }
+            Task::Home(_) | Task::DeleteKept { .. } | Task::ForgetAnswers(_) => None,
+        })
+    }
+
     async fn run_range_task(&self, task: Task, range_move: Option<RangeMove>) -> Result<()> {
+        // A reconciliation delivers the messages itself, after it has created the homes that are lost.
+        if let Some(receiver) = self.receiver_of(task, range_move.as_ref()).await?
+            && self.recovery_state(self.group_of(receiver)).await?.stage == Stage::Bounds
+        {
+            return Err(reconciling_error());
+        }
         match (task, range_move) {
             (Task::Move { home, .. }, Some(range_move)) => self.run_move(home, &range_move).await,
             (Task::Move { .. }, None) => Ok(()),
@@ -283,6 +304,10 @@ impl MetadataClient {
             (Task::FinishRename(range), _) => self.finish_first_rename(range).await,
             (Task::ForgetAnswers(owner), _) => self.commit_range(owner, RangeChange::ForgetAnswers).await.map(drop),
             (Task::Home(home), _) => match self.bucket_record(home).await? {
+                // The round may have created the home between the two reads.
+                None if self.may_have_lost_home(home.owner).await? || self.bucket_record(home).await?.is_some() => {
+                    Ok(())
+                }
                 None => self.remove_ranges(home).await,
                 Some(record) if record.range.as_ref().is_some_and(|range| range.shared.is_closed) => {
                     self.finish_drop(home).await?;

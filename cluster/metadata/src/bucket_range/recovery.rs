@@ -9,7 +9,9 @@ pub mod loans;
 use crate::apply::request_ring::DecisionsRecord;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
-use crate::bucket_range::{BucketRange, Edge, Goal, NameRange, ParcelLimit, RangeMove, handover};
+use crate::bucket_range::{
+    BucketRange, Edge, Goal, NameRange, ParcelLimit, RangeMove, SettingsCopy, handover, settings,
+};
 use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, OwnerKey};
@@ -124,6 +126,9 @@ pub enum Repair {
     /// clock on, and any replica.
     #[tag(5)]
     RollBackMarks { home: BucketId, lost_since: u64 },
+    /// Creates a lost home again, with the settings of another range and without names.
+    #[tag(6)]
+    CreateHome { home: BucketId, settings: SettingsCopy },
 }
 
 pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair: &Repair) -> Decision<Outcome> {
@@ -149,6 +154,10 @@ pub(super) fn repair(draft: &mut Draft<'_>, owner: OwnerKey, round: u64, repair:
             Ok(Outcome::Done)
         }
         Repair::Move { home, range_move } => handover::step(draft, owner, *home, range_move, None, ParcelLimit::FIRST),
+        Repair::CreateHome { home, settings } => {
+            settings::create_home(draft, BucketSpace::new(owner, *home), settings)?;
+            Ok(Outcome::Done)
+        }
         Repair::SetLoans(counts) => {
             counts.iter().try_for_each(|count| loans::set(draft, owner, count))?;
             Ok(Outcome::Done)

@@ -7,9 +7,9 @@ use onggi_types::format::Record;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
-use crate::bucket::{self, BucketRecord};
+use crate::bucket::{self, BucketRecord, OwnerRecord, quota};
 use crate::bucket_range::recovery::Stage;
-use crate::bucket_range::{BucketRange, Heirs, RangeHomeRecord, Refill};
+use crate::bucket_range::{BucketRange, Heirs, RangeHomeRecord, Refill, SharedState};
 use crate::error::Result;
 use crate::field::Field;
 use crate::key::{BucketSpace, OwnerSpace};
@@ -44,6 +44,11 @@ impl SettingsCopy {
             notifications: view.get(&space.notifications())?,
             replication: view.get(&space.replication())?,
         }))
+    }
+
+    /// Returns the record of the range that the settings were read from.
+    pub fn bucket(&self) -> Result<BucketRecord> {
+        Ok(BucketRecord::from_bytes(&self.bucket)?)
     }
 }
 
@@ -107,6 +112,34 @@ pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCo
         }
     }
     Ok(())
+}
+
+/// Creates a home without names from the settings of another range. Does nothing if another bucket has its id or its name.
+pub(super) fn create_home(draft: &mut Draft<'_>, home: BucketSpace, copy: &SettingsCopy) -> Decision<()> {
+    let BucketRecord { name, .. } = BucketRecord::from_bytes(&copy.bucket).map_err(|_| Refusal::InvalidMove)?;
+    if draft.exists(&home.bucket())?
+        || draft.exists(&home.dropped())?
+        || bucket::query::bucket(draft.view(), home.owner, &name)?.is_some()
+    {
+        return Ok(());
+    }
+    let owner_key = OwnerSpace(home.owner).owner();
+    let mut owner: OwnerRecord = draft.get(&owner_key)?.unwrap_or_default();
+    owner.last_bucket = owner.last_bucket.max(home.bucket.0);
+    if home.bucket.is_spread() {
+        quota::cache_total_if_many_keys(draft, home)?;
+    }
+    draft.put(owner_key, &owner);
+    draft.put(OwnerSpace(home.owner).bucket_name(&name), &home.bucket);
+    let range = BucketRange {
+        names: None,
+        shared: SharedState::default(),
+        confirmed_version: 0,
+        ..BucketRange::whole(home.bucket)
+    };
+    let empty = BucketRecord::new(home.bucket, name, draft.time_ms);
+    draft.put(home.bucket(), &BucketRecord { range: Some(Box::new(range)), ..empty });
+    adopt(draft, home, copy)
 }
 
 /// Changes the state of a range. Does nothing for a bucket that was never divided.

@@ -106,7 +106,7 @@ impl MetadataClient {
         }
     }
 
-    async fn last_received(&self, from: OwnerKey, to: OwnerKey) -> Result<u64> {
+    pub(super) async fn last_received(&self, from: OwnerKey, to: OwnerKey) -> Result<u64> {
         Ok(self.read(Route::Owner(to), move |view| query::link(view, to, from)).await?.received)
     }
 

@@ -91,6 +91,7 @@ impl MetadataClient {
             return Err(Error::new(ErrorKind::Unavailable, "a group was split when the reconciliation began"));
         }
         for &(user, has_all_keys) in &users {
+            self.create_lost_homes(round, user).await?;
             self.settle_messages(user).await?;
             if has_all_keys {
                 self.end_renames(user).await?;
@@ -197,7 +198,7 @@ impl MetadataClient {
         Ok(())
     }
 
-    async fn remaining_links(&self, owner: OwnerKey) -> Result<Vec<(OwnerKey, LinkRecord)>> {
+    pub(super) async fn remaining_links(&self, owner: OwnerKey) -> Result<Vec<(OwnerKey, LinkRecord)>> {
         let mut links = self.read(Route::Owner(owner), move |view| query::links(view, owner)).await?;
         links.retain(|(peer, _)| !self.is_given_up(*peer));
         Ok(links)
@@ -332,6 +333,9 @@ impl MetadataClient {
             if at_home.as_ref().is_some_and(|at_home| at_home.name == record.name) {
                 ranges.insert(space.bucket, *range);
             } else if space != home {
+                if !range.shared.is_closed && range.names.is_some() {
+                    tracing::error!(bucket = record.name, "a key range is dropped, because its bucket is gone");
+                }
                 self.drop_range(home, space.bucket).await?;
             }
         }
@@ -354,7 +358,7 @@ impl MetadataClient {
         }
     }
 
-    async fn repair(&self, round: u64, owner: OwnerKey, repair: Repair) -> Result<()> {
+    pub(super) async fn repair(&self, round: u64, owner: OwnerKey, repair: Repair) -> Result<()> {
         loop {
             let outcome = self.commit_range(owner, RangeChange::Repair { round, repair: repair.clone() }).await?;
             self.deliver_from(owner).await?;

@@ -9,7 +9,7 @@ use super::model::Dice;
 use super::rows::Rows;
 use super::{BUSY, at, forward, names, rename};
 use crate::apply::Applier;
-use crate::bucket::{self, BucketSetting, Versioning};
+use crate::bucket::{self, BucketSetting, OwnerRecord, Versioning};
 use crate::bucket_range::cargo::ReturnedLoan;
 use crate::bucket_range::map::MapChange;
 use crate::bucket_range::message::{Message, MessageRecord};
@@ -20,7 +20,7 @@ use crate::bucket_range::{BucketRange, Edge, Goal, RangeChange, SettingsCopy, qu
 use crate::error::ErrorKind;
 use crate::field::Record;
 use crate::id::{BlobId, BucketId, OwnerKey, VersionId};
-use crate::key::BucketSpace;
+use crate::key::{BucketSpace, OwnerSpace};
 use crate::lifecycle::ExpireVersions;
 use crate::object::VersionKind;
 use crate::object::command::{CopyObject, DeleteObject, NewContent, VersionSelector, WriteCondition};
@@ -337,6 +337,58 @@ fn a_kept_parcel_does_not_enter_another_bucket_that_has_got_the_id_of_its_home()
 
     groups.deliver_lost();
     assert!(versions_of(groups.view(home.owner), home, "x").is_empty());
+}
+
+#[test]
+fn the_other_ranges_keep_their_objects_and_settings_if_the_creation_of_the_home_is_discarded() {
+    for (is_spread, is_first_range_merged) in [(false, false), (true, false), (true, true)] {
+        let mut groups = Groups::with_checkpoints(is_spread);
+        let home = groups.home;
+        groups.set(BucketSetting::Policy("{}".to_owned()));
+        ["a", "n", "x"].into_iter().for_each(|name| groups.put_blob(name));
+        if !is_spread {
+            // The first key after the user's own is in the same group.
+            groups.split(Edge::Upper, at("z"));
+        }
+        let last = groups.split(Edge::Upper, at("t"));
+        let middle = groups.split(Edge::Upper, at("m"));
+        if is_first_range_merged {
+            let merge = groups.begin_move(middle.bucket, Edge::Lower, Goal::All).unwrap();
+            groups.run_move(&merge);
+        }
+        let keys = groups.keys();
+        groups.discard_entries(0);
+        assert_eq!(groups.bucket(home), None);
+        if !is_spread {
+            // The cluster of a restore may have had, and deleted, more buckets than the backup.
+            let owner = OwnerRecord { last_bucket: home.bucket.0 + 1, ..OwnerRecord::default() };
+            groups.overwrite(home.owner, OwnerSpace(home.owner).owner(), &owner);
+        }
+
+        let settings = SettingsCopy::read(groups.view(last.owner), last).unwrap().unwrap();
+        let repair = Repair::CreateHome { home: home.bucket, settings };
+        assert_eq!(groups.commit_range(home.owner, RangeChange::Repair { round: 1, repair }), Outcome::Done);
+        groups.settle_messages(&keys);
+        groups.reconcile_bucket(&keys);
+        groups.recount_loans(&keys);
+
+        let names: Vec<&str> = groups.stored_versions(&keys).into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names, ["n", "x"]);
+        assert_eq!(Rows::check(&groups).referenced_blobs().len(), 2);
+        assert_eq!(groups.holder("a"), Some(home));
+        assert!(bucket::query::bucket_policy(groups.view(home.owner), home.owner, home.bucket).unwrap().is_some());
+        let created = groups.commit(keys[0], OwnerChange::create_bucket("other".to_owned(), String::new()));
+        assert!(matches!(created, Outcome::BucketCreated { bucket } if bucket != home.bucket), "{created:?}");
+    }
+}
+
+#[test]
+fn a_home_that_was_created_again_gets_names_although_no_gap_is_left() {
+    let home = BucketId(1);
+    let range = |names| BucketRange { names, move_epoch: 1, ..BucketRange::whole(home) };
+    let ranges = BTreeMap::from([(home, range(None)), (BucketId(2), range(Some(names("", None))))]);
+    let extend = Repair::Extend { home, bucket: home, epoch: 1, names: Some(names("", Some("\0"))) };
+    assert_eq!(FoundRanges { home, ranges, map_epoch: 0 }.next_repairs(), [(home, extend)]);
 }
 
 #[test]

@@ -27,6 +27,9 @@ impl FoundRanges {
             repairs.extend(self.remove_overlap());
         }
         if repairs.is_empty() {
+            repairs.extend(self.give_names_to_home());
+        }
+        if repairs.is_empty() {
             repairs = self.close_gaps();
         }
         repairs
@@ -37,6 +40,15 @@ impl FoundRanges {
         if !self.end_moves().is_empty() || self.remove_overlap().is_some() {
             return Vec::new();
         }
+        let mut gaps = self.gaps();
+        if !self.home_has_names() {
+            gaps.truncate(1);
+        }
+        gaps
+    }
+
+    /// Returns the names that no range holds. The ranges must not overlap.
+    fn gaps(&self) -> Vec<NameRange> {
         let held = self.held();
         let ends = [Some(String::new())].into_iter().chain(held.iter().map(|(_, names)| names.to.clone()));
         let next_starts = held.iter().map(|(_, names)| Some(names.from.clone())).chain([None]);
@@ -104,6 +116,19 @@ impl FoundRanges {
         };
         let range_move = RangeMove { epoch: self.next_epoch(), source, target, edge, goal };
         Some((source, Repair::Move { home: self.home, range_move }))
+    }
+
+    fn home_has_names(&self) -> bool {
+        self.ranges.get(&self.home).is_none_or(|home| home.names.is_some())
+    }
+
+    /// A home that was created again takes the first gap. Without a gap, it takes the empty name, which no object has.
+    fn give_names_to_home(&self) -> Option<(BucketId, Repair)> {
+        if self.home_has_names() {
+            return None;
+        }
+        let empty_name = NameRange { from: String::new(), to: Some("\0".to_owned()) };
+        Some(self.extend(self.home, Some(self.gaps().into_iter().next().unwrap_or(empty_name))))
     }
 
     /// Gives the names that no range holds to the range before them, or else to the first one.

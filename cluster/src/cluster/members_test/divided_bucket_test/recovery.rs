@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use onggi_storage_engine::StorageEngine;
 use onggi_types::format::{Level, Record};
 
-use super::{ALL, FIRST, Nodes, SMALL, TestBucket, large, three_nodes};
+use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, large, three_nodes};
 use crate::client::Route;
+use crate::client::bucket_steps::NewBucket;
 use crate::error::ErrorKind;
 use crate::id::{BucketId, GroupId, RequestId, UserId};
 use crate::metadata::bucket;
@@ -13,7 +15,7 @@ use crate::metadata::bucket_range::message::{LinkRecord, Message, MessageRecord}
 use crate::metadata::bucket_range::recovery::RecoveryState;
 use crate::metadata::bucket_range::{Edge, Forward, Goal, ParcelLimit, RangeChange, RangeMove, Replaces, query};
 use crate::metadata::command::Change;
-use crate::metadata::key::BucketSpace;
+use crate::metadata::key::{BucketSpace, OwnerSpace};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::marks::{Mark, MarkChange, MarkSource};
@@ -33,6 +35,11 @@ async fn recover_at(nodes: &mut Nodes, group: GroupId, level: Level) {
     nodes.stop(FIRST).await;
     nodes.directories.insert(FIRST, image);
     let engine = nodes.open(FIRST).await;
+    take_over_and_run(nodes, engine, group, level).await;
+}
+
+/// `engine` is that of the only node, which is stopped.
+async fn take_over_and_run(nodes: &mut Nodes, engine: StorageEngine, group: GroupId, level: Level) {
     let StoredReplica { end, term, .. } = StoredReplica::read(&engine, group).await.unwrap().unwrap();
     let takeover =
         Takeover { group: group.0, node: FIRST.0, end, term: term + 1, lost: BTreeSet::new(), others: BTreeSet::new() };
@@ -131,6 +138,42 @@ async fn a_parcel_that_its_target_has_lost_is_delivered_again() {
     assert_eq!(bucket.list("").await.unwrap(), ["x", "y"]);
     assert_eq!([bucket.get("x").await, bucket.get("y").await], [large(), SMALL.clone()]);
     until("the parcel is deleted", async || link_to(&bucket, target).await.kept.is_none()).await;
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_keeps_its_name_and_its_other_ranges_if_the_creation_of_its_home_is_discarded() {
+    let mut nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create_with(&nodes, NewBucket::default(), true).await;
+    let home = bucket.home;
+    bucket.put("a", &large()).await;
+    bucket.put("x", &large()).await;
+    let upper = bucket.split("m").await;
+    let group = bucket.cluster.metadata().group_of(home.owner);
+    drop(bucket);
+
+    nodes.stop(FIRST).await;
+    let engine = nodes.open(FIRST).await;
+    let rows = OwnerSpace(home.owner).all();
+    let mut batch = engine.metadata_store().batch();
+    batch.delete_range(&rows.from, &rows.to);
+    engine.metadata_store().apply(batch).unwrap();
+    engine.metadata_store().flush().await.unwrap();
+    take_over_and_run(&mut nodes, engine, group, Level(0)).await;
+
+    let bucket = TestBucket { cluster: nodes.on(FIRST).clone(), home };
+    let metadata = bucket.cluster.metadata();
+    metadata.release_name_if_deleted(NAME).await.unwrap();
+    until("the cluster is reconciled", async || {
+        metadata.recovery_state(GroupId::SYSTEM).await.unwrap().round > 0 && metadata.check_reconciled().await.is_ok()
+    })
+    .await;
+    assert!(metadata.find_bucket(UserId::ROOT, NAME).await.unwrap().is_some());
+    assert_eq!(metadata.range_map(home).await.unwrap().unwrap().ids(), [home.bucket, upper.bucket]);
+    bucket.put("b", &SMALL).await;
+    assert_eq!(bucket.list("").await.unwrap(), ["b", "x"]);
+    assert_eq!(bucket.get("x").await, large());
+    drop((bucket, metadata));
     nodes.stop_all().await;
 }
 
