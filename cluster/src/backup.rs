@@ -20,7 +20,7 @@ use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::{HeldView, MetadataClient, Route};
 use crate::data::{ContentStream, DataClient};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, BucketId, GroupId, OwnerKey, UserId};
+use crate::id::{BlobId, BucketId, OwnerKey, UserId};
 use crate::metadata::backup::{
     self, InlinePayload, Pack, PackPayloads, ReferencedBlob, RestoreCluster, RestoreOwner, StoredRow,
 };
@@ -37,7 +37,7 @@ use crate::metadata::{account, bucket, bucket_range, contents, spread};
 
 pub use ranges::MissingNames;
 
-use cut::{Corrections, Cut, GroupView};
+use cut::{Corrections, Cut, Extent, GroupView};
 
 /// The first level that has backups.
 const LEVEL_MIN: Level = Level(2);
@@ -95,6 +95,11 @@ impl Packs {
         }
         let payloads = self.view.read(move |view| payloads(view, inline)).await?;
         Ok(Some(NextPack { name, files: Some((records, payloads.to_bytes())) }))
+    }
+
+    /// Returns the names that the packs lack. There are none unless they come from `partial_packs`.
+    pub fn missing_names(&self) -> &[MissingNames] {
+        self.cut.as_ref().map_or(&[], |cut| &cut.missing)
     }
 
     /// Returns `false` after the last group.
@@ -227,18 +232,33 @@ impl Backups {
 
     /// Returns the packs of a user, or those of the accounts.
     pub async fn packs(&self, user: Option<UserId>) -> Result<Packs> {
-        self.level().await?;
-        if self.metadata.read(Route::System, backup::restore).await?.is_some() {
-            return Err(refused(&Refusal::Restoring));
-        }
+        self.check_may_back_up().await?;
         if let Some(user) = user {
-            if self.has_ranges(user).await? {
-                return self.packs_of_cut(user).await;
+            if !self.has_ranges(user).await? {
+                return self.packs_from(user, user.owner_key()).await;
             }
-            return self.packs_from(user, user.owner_key()).await;
+            // The restored cluster would not know that its ranges and loans contradict each other.
+            if self.is_reconciling().await? || self.metadata.is_reconciling(user).await? {
+                return Err(reconciling_error());
+            }
+            return self.packs_of_cut(user, Extent::Whole).await;
         }
         let view = self.metadata.hold_view(Route::System).await?;
         Ok(Packs { backups: self.clone(), user, view, rest: SystemSpace.all(), next_key: None, cut: None })
+    }
+
+    /// Returns the packs of those groups of a user that can be read. Their restore needs `begin_reconciliation`.
+    pub async fn partial_packs(&self, user: UserId) -> Result<Packs> {
+        self.check_may_back_up().await?;
+        self.packs_of_cut(user, Extent::Partial).await
+    }
+
+    async fn check_may_back_up(&self) -> Result<()> {
+        self.level().await?;
+        match self.metadata.read(Route::System, backup::restore).await? {
+            Some(_) => Err(refused(&Refusal::Restoring)),
+            None => Ok(()),
+        }
     }
 
     /// Returns whether a bucket of the user was ever divided. The mark is written before the first name moves.
@@ -246,14 +266,9 @@ impl Backups {
         self.metadata.read(Route::System, move |view| Ok(view.get(&SystemSpace.ranged_user(user))?.is_some())).await
     }
 
-    async fn packs_of_cut(&self, user: UserId) -> Result<Packs> {
-        // The restored cluster would not know that its ranges and loans contradict each other.
-        let system = self.metadata.recovery_state(GroupId::SYSTEM).await?;
-        if system.is_reconciling() || self.metadata.is_reconciling(user).await? {
-            return Err(reconciling_error());
-        }
+    async fn packs_of_cut(&self, user: UserId, extent: Extent) -> Result<Packs> {
         self.data.readers().start_backup_lease(user.owner_key());
-        let mut cut = Cut::open(&self.metadata, user).await?;
+        let mut cut = Cut::open(&self.metadata, user, extent).await?;
         let first = cut.next_group().ok_or_else(|| Error::new(ErrorKind::Internal, "the user has no group"))?;
         let rest = OwnerSpace::owners_between(first.keys.first, first.keys.last);
         Ok(Packs { backups: self.clone(), user: Some(user), view: first.view, rest, next_key: None, cut: Some(cut) })

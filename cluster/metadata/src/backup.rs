@@ -482,6 +482,10 @@ pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &Rest
                 // The blob of a second attempt stays unreferenced, and the sweep frees it.
                 if restored_blob(draft.view(), blob)?.is_none() {
                     references::add_first_reference(draft, owner, content)?;
+                    // A partial backup may lack the rows of this key. The reconciliation then counts its loans anew.
+                    if draft.level >= Level(4) {
+                        references::lend(draft, owner, blob)?;
+                    }
                 }
             }
             _ => return Err(Refusal::InvalidRestore.into()),

@@ -3,26 +3,28 @@
 //!
 //! Invariant: in a cut, each message between two keys either waits at its sender or has taken effect at its receiver.
 //! The marks of other regions are older than every state, so none covers a version that a key range lacks.
+//! A partial cut may also have contradictions, which the restore reconciles.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use onggi_types::format::Record;
 use tokio::time::Instant;
 
+use crate::backup::ranges::{MissingNames, gaps};
 use crate::client::{HeldView, MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{OwnerKey, UserId};
 use crate::metadata::bucket_range::message::LinkRecord;
-use crate::metadata::bucket_range::query;
+use crate::metadata::bucket_range::{NameRange, query};
 use crate::metadata::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::{KeyRange, MetadataView};
-use crate::metadata::{bucket, spread};
+use crate::metadata::{account, bucket, spread};
 
 const ATTEMPTS_MAX: u32 = 32;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
@@ -35,6 +37,14 @@ type Direction = (OwnerKey, OwnerKey);
 /// The stored marks of divided buckets, by the keys of their rows.
 type StoredMarks = BTreeMap<Vec<u8>, Option<Bytes>>;
 
+/// Which groups of the user a cut must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    Whole,
+    /// Those that can be read, even if they wait for a reconciliation.
+    Partial,
+}
+
 /// One state of the user's keys in one group.
 pub(super) struct GroupView {
     pub(super) keys: RangeRecord,
@@ -46,6 +56,8 @@ pub(super) struct Cut {
     waiting: VecDeque<GroupView>,
     kept_alive_at: Instant,
     corrections: Arc<Corrections>,
+    /// The names that no state of a partial cut holds.
+    pub(super) missing: Vec<MissingNames>,
 }
 
 /// How the rows of a backup differ from those in the states.
@@ -66,6 +78,17 @@ struct Facts {
     buckets: BTreeMap<BucketSpace, (BucketSpace, u64)>,
     /// The homes of divided buckets that have marks.
     marked_homes: BTreeSet<BucketSpace>,
+    /// The names that the ranges of each bucket hold, by the bucket's name.
+    held: BTreeMap<String, Vec<NameRange>>,
+}
+
+/// Opens the views of a user, once for each attempt at a cut.
+struct Opener<'a> {
+    metadata: &'a MetadataClient,
+    user: UserId,
+    extent: Extent,
+    /// The keys that a partial cut leaves out. Only the first attempt waits for their groups.
+    unreadable: Vec<RangeRecord>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,24 +107,36 @@ impl Conflict {
 }
 
 impl Cut {
-    /// The caller must have checked that no group of the user waits for a reconciliation.
-    pub(super) async fn open(metadata: &MetadataClient, user: UserId) -> Result<Self> {
+    /// For a whole cut, the caller must have checked that no group of the user waits for a reconciliation.
+    pub(super) async fn open(metadata: &MetadataClient, user: UserId, extent: Extent) -> Result<Self> {
+        // A bucket that is created after its group's view was opened is not missing.
+        let expected_buckets = match extent {
+            Extent::Whole => Vec::new(),
+            Extent::Partial => metadata.read(Route::System, move |view| confirmed_bucket_names(view, user)).await?,
+        };
+        let mut opener = Opener { metadata, user, extent, unreadable: Vec::new() };
         let mut earlier = BTreeSet::new();
         let mut marked_homes = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
-            let marks = read_marks(metadata, &marked_homes).await?;
+            let mut marks = read_marks(metadata, &marked_homes).await?;
             let opened_at = Instant::now();
-            if let Some((views, facts)) = open_views(metadata, user).await? {
-                let conflicts = facts.conflicts();
+            if let Some((views, facts)) = opener.open_views().await? {
+                let mut conflicts = facts.conflicts();
+                conflicts.retain(|conflict| !opener.lacks_a_side_of(conflict));
                 // A state that was only opened too early has caught up by the next attempt. The same conflict again
                 // is part of the records: a recovery without a majority has discarded writes.
                 if conflicts.is_subset(&earlier) && facts.marked_homes.is_subset(&marked_homes) {
-                    if !conflicts.iter().all(Conflict::outlasts_reconciliation) {
+                    if extent == Extent::Whole && !conflicts.iter().all(Conflict::outlasts_reconciliation) {
                         tracing::warn!(user = user.0, ?conflicts, "key ranges contradict each other");
                         return Err(metadata.report_contradiction().await);
                     }
+                    let missing = facts.missing_names(expected_buckets);
+                    if extent == Extent::Partial {
+                        // Without its marks, a restored bucket gets everything from the other regions again.
+                        marks.values_mut().for_each(|stored| *stored = None);
+                    }
                     let corrections = Arc::new(Corrections { received: facts.received(), marks });
-                    return Ok(Self { waiting: views.into(), kept_alive_at: opened_at, corrections });
+                    return Ok(Self { waiting: views.into(), kept_alive_at: opened_at, corrections, missing });
                 }
                 earlier = conflicts;
                 marked_homes = facts.marked_homes;
@@ -156,32 +191,81 @@ async fn read_marks(metadata: &MetadataClient, homes: &BTreeSet<BucketSpace>) ->
     Ok(marks)
 }
 
-/// Opens a view of each group of the user. Returns `None` if the user has got a key or lost a divided bucket meanwhile.
-async fn open_views(metadata: &MetadataClient, user: UserId) -> Result<Option<(Vec<GroupView>, Facts)>> {
-    let keys = metadata.keys_of(user).await?;
-    let openings: Vec<_> = metadata.parts(keys).into_iter().map(|part| GroupView::open(metadata, part)).collect();
-    let mut views: Vec<GroupView> = try_join_all(openings).await?;
-    let reads: Vec<_> = views.iter_mut().map(GroupView::facts).collect();
-    let mut facts = Facts::default();
-    for in_group in try_join_all(reads).await? {
-        facts.links.extend(in_group.links);
-        facts.buckets.extend(in_group.buckets);
-        facts.marked_homes.extend(in_group.marked_homes);
-    }
-    if metadata.keys_of(user).await? != keys {
-        return Ok(None);
-    }
-    // A key is assigned before the first message to it. So a recovery has lost this one, and no view has its range.
-    if facts.links.keys().any(|(_, peer)| !keys.contains(*peer)) {
-        return Err(metadata.report_contradiction().await);
-    }
-    // Ranges are dropped after their home, and without a message. So no view lacks a range of a home that still exists.
-    for home in facts.divided_homes() {
-        if metadata.bucket_record(home).await?.is_none() {
-            return Ok(None);
+fn confirmed_bucket_names(view: &dyn MetadataView, user: UserId) -> Result<Vec<String>> {
+    let mut confirmed = Vec::new();
+    for name in account::query::bucket_names_of(view, user, usize::MAX)? {
+        if bucket::query::bucket_name(view, &name)?.is_some_and(|record| !record.pending) {
+            confirmed.push(name);
         }
     }
-    Ok(Some((views, facts)))
+    Ok(confirmed)
+}
+
+impl Opener<'_> {
+    /// Returns `None` if the user has got a key or lost a divided bucket meanwhile.
+    async fn open_views(&mut self) -> Result<Option<(Vec<GroupView>, Facts)>> {
+        let metadata = self.metadata;
+        let keys = metadata.keys_of(self.user).await?;
+        let mut views = self.open_groups(keys).await?;
+        let reads: Vec<_> = views.iter_mut().map(GroupView::facts).collect();
+        let mut facts = Facts::default();
+        for in_group in try_join_all(reads).await? {
+            facts.extend(in_group);
+        }
+        if metadata.keys_of(self.user).await? != keys {
+            return Ok(None);
+        }
+        // A key is assigned before the first message to it. So a recovery has lost this one, and no view has its range.
+        if self.extent == Extent::Whole && facts.links.keys().any(|(_, peer)| !keys.contains(*peer)) {
+            return Err(metadata.report_contradiction().await);
+        }
+        // Ranges are dropped after their home, and without a message. So no view lacks a range of a home that still
+        // exists.
+        for home in facts.divided_homes() {
+            if metadata.bucket_record(home).await?.is_none() {
+                return Ok(None);
+            }
+        }
+        Ok(Some((views, facts)))
+    }
+
+    async fn open_groups(&mut self, keys: RangeRecord) -> Result<Vec<GroupView>> {
+        let mut parts = self.metadata.parts(keys);
+        parts.retain(|part| !self.is_unreadable(part.first));
+        let openings: Vec<_> = parts.iter().map(|part| GroupView::open(self.metadata, *part)).collect();
+        if self.extent == Extent::Whole {
+            return try_join_all(openings).await;
+        }
+        let opened = join_all(openings).await;
+        let mut views = Vec::new();
+        for (part, view) in parts.into_iter().zip(opened) {
+            match view {
+                Ok(view) => views.push(view),
+                Err(error) => {
+                    tracing::warn!(user = self.user.0, %error, "a partial backup leaves out a group");
+                    self.unreadable.push(part);
+                }
+            }
+        }
+        if views.is_empty() {
+            // Another kind would make the client wait and try again, which it has done already.
+            return Err(Error::new(ErrorKind::Conflict, "no group of the user can be read"));
+        }
+        Ok(views)
+    }
+
+    fn is_unreadable(&self, key: OwnerKey) -> bool {
+        self.unreadable.iter().any(|part| part.contains(key))
+    }
+
+    fn lacks_a_side_of(&self, conflict: &Conflict) -> bool {
+        match *conflict {
+            Conflict::Messages { direction: (from, to), .. } | Conflict::LostParcels { direction: (from, to), .. } => {
+                self.is_unreadable(from) || self.is_unreadable(to)
+            }
+            Conflict::Settings { .. } => false,
+        }
+    }
 }
 
 impl Facts {
@@ -196,9 +280,29 @@ impl Facts {
                 if record.range.is_some() && view.get(&space.marks())?.is_some() {
                     facts.marked_homes.insert(space);
                 }
+                let names = record.range.map_or(Some(NameRange::ALL), |range| range.names);
+                facts.held.entry(record.name).or_default().extend(names);
             }
         }
         Ok(facts)
+    }
+
+    fn extend(&mut self, other: Self) {
+        self.links.extend(other.links);
+        self.buckets.extend(other.buckets);
+        self.marked_homes.extend(other.marked_homes);
+        for (bucket, names) in other.held {
+            self.held.entry(bucket).or_default().extend(names);
+        }
+    }
+
+    fn missing_names(&self, buckets: Vec<String>) -> Vec<MissingNames> {
+        let mut missing = Vec::new();
+        for bucket in buckets {
+            let gaps = gaps(self.held.get(&bucket).into_iter().flatten());
+            missing.extend(gaps.into_iter().map(|names| MissingNames { bucket: bucket.clone(), names }));
+        }
+        missing
     }
 
     fn link(&self, owner: OwnerKey, peer: OwnerKey) -> LinkRecord {
@@ -231,12 +335,13 @@ impl Facts {
         conflicts
     }
 
+    /// A partial cut has the kept parcels that their receivers lack, and the restore delivers them again.
     fn received(&self) -> BTreeMap<Direction, u64> {
         let mut ahead = BTreeMap::new();
         for (&(from, to), link) in &self.links {
             let received = self.link(to, from).received.min(link.sent);
             if received > link.acknowledged || link.kept_numbers().is_some() {
-                ahead.insert((from, to), received.max(link.acknowledged));
+                ahead.insert((from, to), received);
             }
         }
         ahead

@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use onggi_types::format::Record;
 
-use crate::backup::{Backups, expect_done};
+use crate::backup::{Backups, expect_done, refused};
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, OwnerKey, UserId};
+use crate::id::{BucketId, GroupId, OwnerKey, UserId};
 use crate::metadata::backup::{self, StoredRow};
 use crate::metadata::bucket;
 use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
@@ -20,7 +20,7 @@ use crate::metadata::bucket_range::{
     BucketRange, Edge, Goal, NameRange, ParcelLimit, RangeChange, RangeMove, SettingsCopy, query,
 };
 use crate::metadata::key::{BucketSpace, SystemSpace};
-use crate::metadata::outcome::Outcome;
+use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
 
@@ -33,7 +33,7 @@ const LATE_DELIVERIES_WAIT: Duration = Duration::from_secs(15);
 
 type Ranges = BTreeMap<BucketId, BucketRange>;
 
-/// Names of a restored bucket that no key range holds, because the backup lacks their range.
+/// Names of a bucket whose key range a backup lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingNames {
     pub bucket: String,
@@ -48,16 +48,31 @@ impl Backups {
         if self.metadata.read(Route::System, backup::restore).await?.is_none_or(|restore| !restore.has_accounts) {
             return Ok(missing);
         }
-        // A user gets the mark when the ranges are at rest.
+        // A user gets the mark when the ranges are at rest, or from the reconciliation that brings them to rest.
         for user in self.metadata.read(Route::System, query::ranged_users).await? {
             for (home, ranges) in self.ranges_by_home(user).await? {
-                for names in gaps(&ranges) {
+                for names in gaps(ranges.values().filter_map(|range| range.names.as_ref())) {
                     let record = self.metadata.bucket_record(BucketSpace::for_user(user, home)).await?;
                     missing.extend(record.map(|record| MissingNames { bucket: record.name, names }));
                 }
             }
         }
         Ok(missing)
+    }
+
+    /// Begins the reconciliation that a partial backup needs, because its ranges, links and loans lack their other sides.
+    /// Call it after the bucket names of all other users, and restore the remaining ones when `is_reconciling` is false.
+    pub async fn begin_reconciliation(&self, backup_ms: u64) -> Result<()> {
+        match self.metadata.read(Route::System, backup::restore).await? {
+            Some(restore) if restore.backup_ms == backup_ms && restore.has_accounts => {
+                self.metadata.request_reconciliation().await
+            }
+            _ => Err(refused(&Refusal::NoRestore)),
+        }
+    }
+
+    pub async fn is_reconciling(&self) -> Result<bool> {
+        Ok(self.metadata.recovery_state(GroupId::SYSTEM).await?.is_reconciling())
     }
 
     /// Deletes what the divided buckets of root have left in this cluster. The restored ranges would skip messages by
@@ -220,8 +235,8 @@ fn ranges_under(view: &dyn MetadataView, owner: OwnerKey) -> Result<Ranges> {
 }
 
 /// Returns the names that none of the ranges holds.
-fn gaps(ranges: &Ranges) -> Vec<NameRange> {
-    let mut held: Vec<&NameRange> = ranges.values().filter_map(|range| range.names.as_ref()).collect();
+pub(super) fn gaps<'a>(ranges: impl Iterator<Item = &'a NameRange>) -> Vec<NameRange> {
+    let mut held: Vec<&NameRange> = ranges.collect();
     held.sort_by(|one, other| one.from.cmp(&other.from));
     let mut gaps = Vec::new();
     let mut next = "";

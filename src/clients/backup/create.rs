@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use onggi_admin_wire::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
+use onggi_admin_wire::message::backup::{BackupSource, MissingRange, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
 use onggi_cli_support::https::{Broken, Refused, whole};
 use onggi_cli_support::store::{PAUSES_S, is_retryable};
 use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob};
@@ -56,6 +56,12 @@ pub struct Options {
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster did not deliver the records")]
 struct Undelivered;
+
+/// The names of the packs of one consistent state.
+struct State {
+    packs: Vec<String>,
+    missing: Vec<MissingRange>,
+}
 
 /// The packs of one user that the backup location already has.
 #[derive(Default)]
@@ -155,7 +161,7 @@ impl Job<'_> {
         let mut copied: Vec<UserPacks> = Vec::new();
         for pass in 0..=PASSES_MAX {
             let is_last_pass = pass == PASSES_MAX;
-            let accounts = self.packs("", &stored_accounts).await?;
+            let accounts = self.packs("/backup/packs", &stored_accounts).await?.packs;
             let mut owners = self.repository.owners(&accounts).await?;
             // The files of an owner who was deleted meanwhile may have been handed over to an owner who was read
             // earlier.
@@ -184,28 +190,40 @@ impl Job<'_> {
         Err(anyhow::anyhow!("users were still being deleted after {PASSES_MAX} attempts: try again later"))
     }
 
-    /// Copies a user, or records why the cluster cannot read the user, so that a lost group does not stop the backup
-    /// of all others.
+    /// Copies a user. If the cluster cannot read the user, it records why, and copies the groups that can be read. A lost
+    /// group thus stops neither the backup of the other users, nor that of the user's other buckets and key ranges.
     async fn user_or_failure(&self, id: u64, owner: Owner, stored: Stored) -> Result<UserPacks> {
-        let error = match self.user(id, &owner, stored).await {
+        let stored = Mutex::new(stored);
+        let failure = match self.user(id, &owner, &format!("/backup/packs?user={id}"), &stored).await {
             Ok(user) => return Ok(user),
-            Err(error) => error,
+            Err(error) => self.failure_of_user(&owner, error).await?,
         };
+        let readable = match self.user(id, &owner, &format!("/backup/partial-packs?user={id}"), &stored).await {
+            Ok(user) => user,
+            Err(error) => {
+                self.failure_of_user(&owner, error).await?;
+                UserPacks::empty(id, owner)
+            }
+        };
+        Ok(UserPacks { failure: Some(failure), ..readable })
+    }
+
+    /// Returns the text of an error that concerns only this user, and fails with any other.
+    async fn failure_of_user(&self, owner: &Owner, error: anyhow::Error) -> Result<String> {
         // If the cluster does not answer at all, every other user would fail too.
         if error.is::<Undelivered>() && self.source().await.is_ok() {
-            Ok(UserPacks { failure: Some(format!("{error:#}")), ..UserPacks::empty(id, owner) })
+            Ok(format!("{error:#}"))
         } else {
             Err(error.context(format!("user {}", owner.name)))
         }
     }
 
-    async fn user(&self, id: u64, owner: &Owner, stored: Stored) -> Result<UserPacks> {
-        let is_full = stored.is_full;
-        let stored = Mutex::new(stored);
+    async fn user(&self, id: u64, owner: &Owner, path: &str, stored: &Mutex<Stored>) -> Result<UserPacks> {
+        let is_full = stored.lock().is_full;
         let mut copied = HashSet::new();
         let mut unreadable = HashSet::new();
         for _ in 0..PASSES_MAX {
-            let packs = self.packs(&format!("?user={id}"), &stored).await?;
+            let State { packs, missing } = self.packs(path, stored).await?;
             let mut blobs: HashMap<String, ReferencedBlob> = HashMap::new();
             for pack in &packs {
                 let stored = stored.lock();
@@ -239,6 +257,7 @@ impl Job<'_> {
                     waiting_bodies,
                     unfetched_buckets,
                     failure: None,
+                    missing,
                 });
             }
             copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
@@ -249,11 +268,11 @@ impl Job<'_> {
         ))
     }
 
-    /// Stores the packs of one consistent state, and returns their names. Transient errors are retried.
-    async fn packs(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
+    /// Stores the packs of one consistent state. Transient errors are retried.
+    async fn packs(&self, path: &str, stored: &Mutex<Stored>) -> Result<State> {
         let mut pauses = PAUSES_S.into_iter();
         loop {
-            match (self.packs_once(query, stored).await, pauses.next()) {
+            match (self.packs_once(path, stored).await, pauses.next()) {
                 (Err(error), Some(pause)) if is_retryable(&error) => {
                     tokio::time::sleep(Duration::from_secs(pause)).await
                 }
@@ -262,18 +281,24 @@ impl Job<'_> {
         }
     }
 
-    async fn packs_once(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
+    async fn packs_once(&self, path: &str, stored: &Mutex<Stored>) -> Result<State> {
         let known: Vec<u8> = stored.lock().packs.iter().flat_map(hex::decode).flatten().collect();
-        let path = format!("/backup/packs{query}");
-        let answer = with_timeout(self.admin.stream(Method::POST, &path, whole(known))).await;
+        let answer = with_timeout(self.admin.stream(Method::POST, path, whole(known))).await;
         let body = answer.and_then(|body| body).context(Undelivered)?;
+        let missing = Mutex::new(Vec::new());
         let frames = stream::try_unfold((body, BytesMut::new()), async |(mut body, mut buffer)| {
             let mut head = self.read_exact(&mut body, &mut buffer, PACK_HEAD_BYTES).await?;
             let name = head.split_to(32);
             let sizes = [head.get_u32(), head.get_u32()];
             let records = self.read_exact(&mut body, &mut buffer, sizes[0] as usize).await?;
             let payloads = self.read_exact(&mut body, &mut buffer, sizes[1] as usize).await?;
-            Ok(name.iter().any(|byte| *byte != 0).then(|| ((hex::encode(name), records, payloads), (body, buffer))))
+            if name.iter().any(|byte| *byte != 0) {
+                return Ok(Some(((hex::encode(name), records, payloads), (body, buffer))));
+            }
+            if !records.is_empty() {
+                *missing.lock() = serde_json::from_slice(&records)?;
+            }
+            anyhow::Ok(None)
         });
         let store = async |(name, records, payloads): (String, Bytes, Bytes)| {
             if !records.is_empty() {
@@ -303,7 +328,8 @@ impl Job<'_> {
             }
             Ok(name)
         };
-        frames.map_ok(&store).try_buffered(JOBS).try_collect().await
+        let packs = frames.map_ok(&store).try_buffered(JOBS).try_collect().await?;
+        Ok(State { packs, missing: missing.into_inner() })
     }
 
     async fn read_exact(&self, body: &mut Incoming, buffer: &mut BytesMut, bytes: usize) -> Result<Bytes> {

@@ -21,11 +21,13 @@ use clap::{Args, Subcommand};
 use futures::future::LocalBoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
+use onggi_admin_wire::message::backup::{MissingRange, key_range_text};
 use onggi_cli_support::connection::ConnectionArguments;
 use onggi_cli_support::https::{AdminClient, whole};
 use onggi_cli_support::output;
 use onggi_cli_support::progress::Line;
 use onggi_cli_support::store::with_retries;
+use onggi_metadata::names::DRIVE_SUFFIX;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::json;
@@ -202,6 +204,17 @@ async fn report_missing_spaces(repository: &Repository, snapshot: &Snapshot, rep
     Ok(())
 }
 
+/// Objects that were moving between key ranges may be in the backup after all.
+fn describe_missing(MissingRange { bucket, from, to }: &MissingRange) -> String {
+    if bucket.ends_with(DRIVE_SUFFIX) {
+        "the drive".to_owned()
+    } else if from.is_empty() && to.is_none() {
+        format!("some or all objects of the bucket {bucket}")
+    } else {
+        format!("some or all objects of the bucket {bucket} {}", key_range_text(from, to.as_deref()))
+    }
+}
+
 /// A backup or a restore.
 struct Job<'a> {
     admin: AdminClient,
@@ -259,8 +272,17 @@ impl Report {
     /// Reports the users and team spaces whose records a backup lacks.
     fn missing_users(&self, snapshot: &Snapshot) {
         for user in &snapshot.users {
-            if let Some(failure) = &user.failure {
+            let Some(failure) = &user.failure else { continue };
+            if user.is_partial() {
+                self.problem(format!(
+                    "{}: the backup has only the groups that were available (the error was: {failure})",
+                    user.name
+                ));
+            } else {
                 self.problem(format!("{}: the backup lacks all buckets and files, because {failure}", user.name));
+            }
+            for missing in &user.missing {
+                self.problem(format!("{}: the backup lacks {}", user.name, describe_missing(missing)));
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use onggi_admin_wire::message::backup::{PIECE_BYTES, blob_text};
+use onggi_admin_wire::message::backup::{MissingRange, PIECE_BYTES, blob_text};
 use onggi_cli_support::output;
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob, StoredRow};
@@ -74,9 +74,12 @@ pub struct UserPacks {
     /// The buckets whose objects were not all fetched from their sources yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unfetched_buckets: BTreeSet<String>,
-    /// Why the records could not be read. The backup then has only the account of this user.
+    /// Why the records could not be read. The packs then have only the groups that could, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// What these packs lack because of the failure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingRange>,
 }
 
 impl UserPacks {
@@ -87,6 +90,11 @@ impl UserPacks {
     /// Returns whether the backup has the packs and all bytes that they refer to, except the bodies that are left out.
     pub fn is_complete(&self) -> bool {
         self.failure.is_none() && self.lost.is_empty() && self.waiting_bodies == 0 && self.unfetched_buckets.is_empty()
+    }
+
+    /// Returns whether the packs have only some of the user's groups, so that their restore needs a reconciliation.
+    pub fn is_partial(&self) -> bool {
+        self.failure.is_some() && !self.packs.is_empty()
     }
 
     /// Returns whether a later backup may skip these packs. It needs an archived blob once the restored copy has expired,

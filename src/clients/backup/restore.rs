@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -18,9 +19,12 @@ use onggi_admin_wire::message::backup::{BackupSource, MissingRange, RestoreBegun
 use onggi_cli_support::https::BoxError;
 use onggi_cli_support::store::with_retries;
 use onggi_metadata::backup::ReferencedBlob;
+use onggi_metadata::owner_change::OwnerChange;
 
 use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
 use crate::{JOBS, Job, report_missing_spaces};
+
+const RECONCILIATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Options {
@@ -30,7 +34,7 @@ pub struct Options {
     /// Continue even if the data of some objects is damaged in the backup; those objects will be unreadable
     #[arg(long)]
     skip_damaged: bool,
-    /// Restore a backup that lacks the buckets and files of some users
+    /// Restore a backup that lacks some or all of the buckets and files of some users
     #[arg(long)]
     pub(crate) allow_missing_users: bool,
 }
@@ -42,6 +46,10 @@ impl Job<'_> {
             snapshot.level <= target.level,
             "the backup is of release {}: upgrade all machines first",
             snapshot.release
+        );
+        ensure!(
+            target.level >= OwnerChange::KEY_RANGES_LEVEL.0 || !snapshot.users.iter().any(UserPacks::is_partial),
+            "the backup has only a part of some users, which this cluster's release cannot restore: upgrade all machines first"
         );
         let lacks_key = target.master_key_check != snapshot.master_key_check;
         ensure!(
@@ -56,7 +64,7 @@ impl Job<'_> {
                 if let Some(user) = snapshot.users.iter().find(|user| user.failure.is_some()) {
                     ensure!(
                         options.allow_missing_users,
-                        "this backup lacks the buckets and files of {}: choose an earlier one with --at (`onggi admin backup \
+                        "this backup lacks the buckets and files of {}, or some of them: choose an earlier one with --at (`onggi admin backup \
                          list` counts the missing users of each), or add --allow-missing-users",
                         user.name
                     );
@@ -87,17 +95,23 @@ impl Job<'_> {
             }
         }
         self.put_packs(&format!("{base}/packs?without_master_key={lacks_key}"), &snapshot.accounts, 1).await?;
-        for user in &snapshot.users {
-            if begun.has_accounts && !user.lost.is_empty() {
-                self.report.problem(format!("{}: {} bodies were lost before the backup", user.name, user.lost.len()));
-            }
-            let taken = self.call(Method::POST, &format!("{base}/buckets?user={}", user.id), Bytes::new()).await?;
-            for bucket in serde_json::from_slice::<Vec<String>>(&taken)? {
-                let reason = "its name went to another user while the backup was made";
-                self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {reason}", user.name));
-            }
+        for user in snapshot.users.iter().filter(|user| begun.has_accounts && !user.lost.is_empty()) {
+            self.report.problem(format!("{}: {} bodies were lost before the backup", user.name, user.lost.len()));
         }
+        let (partial, whole): (Vec<&UserPacks>, Vec<&UserPacks>) =
+            snapshot.users.iter().partition(|user| user.is_partial());
+        if !partial.is_empty() {
+            // An interrupted run may have begun the reconciliation.
+            self.wait_until_reconciled().await?;
+        }
+        // The other users come first, because the reconciliation closes their gaps unreported, and may take long.
+        self.name_buckets(&base, &whole).await?;
         self.report_missing_ranges().await?;
+        if !partial.is_empty() {
+            self.call(Method::POST, &format!("{base}/reconciliation"), Bytes::new()).await?;
+            self.wait_until_reconciled().await?;
+            self.name_buckets(&base, &partial).await?;
+        }
         match self.call(Method::DELETE, &base, Bytes::new()).await {
             // The restore has finished, and only the response was lost.
             Err(_) if self.admin.get::<BackupSource>("/backup").await?.restoring_ms.is_none() => Ok(()),
@@ -105,10 +119,34 @@ impl Job<'_> {
         }
     }
 
-    /// Call it after the names of all buckets are restored, and before the restore is finished.
+    async fn name_buckets(&self, base: &str, users: &[&UserPacks]) -> Result<()> {
+        for user in users {
+            let taken = self.call(Method::POST, &format!("{base}/buckets?user={}", user.id), Bytes::new()).await?;
+            for bucket in serde_json::from_slice::<Vec<String>>(&taken)? {
+                let reason = "its name went to another user while the backup was made";
+                self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {reason}", user.name));
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait_until_reconciled(&self) -> Result<()> {
+        if self.target().await?.is_reconciling {
+            eprintln!("waiting until the cluster has reconciled the key ranges: if that takes long, its log says why");
+            while self.target().await?.is_reconciling {
+                tokio::time::sleep(RECONCILIATION_POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn target(&self) -> Result<BackupSource> {
+        with_retries(0, async || self.admin.get::<BackupSource>("/backup").await).await
+    }
+
+    /// Reports the gaps in the buckets that have got their names. Call it before a reconciliation closes them.
     async fn report_missing_ranges(&self) -> Result<()> {
-        let target = with_retries(0, async || self.admin.get::<BackupSource>("/backup").await).await?;
-        for MissingRange { bucket, from, to } in target.missing_ranges {
+        for MissingRange { bucket, from, to } in self.target().await?.missing_ranges {
             self.report.problem(format!(
                 "the backup lacks the objects of the bucket {bucket} {}, because its cluster had lost their key range: \
                  an older backup may have them",

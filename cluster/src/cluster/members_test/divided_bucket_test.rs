@@ -5,6 +5,7 @@ mod forwards;
 mod full_disk;
 mod listings;
 mod lost_group;
+mod partial_backup;
 mod recovery;
 mod removal;
 mod requests;

@@ -10,7 +10,7 @@ use axum::extract::{Path, Query, State};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
-use onggi_cluster::backup::{MissingNames, NextPack, PackName};
+use onggi_cluster::backup::{MissingNames, NextPack, PackName, Packs};
 use onggi_cluster::id::{BlobId, UserId};
 use onggi_cluster::metadata::backup::{Pack, PackPayloads, ReferencedBlob};
 use onggi_cluster::metadata::master_keys;
@@ -22,9 +22,7 @@ use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::backup::{
-    BackupSource, MissingRange, PACK_HEAD_BYTES, PIECE_BYTES, RestoreBegun, blob_text, parse_blob,
-};
+use crate::message::backup::{BackupSource, MissingRange, PIECE_BYTES, RestoreBegun, blob_text, parse_blob};
 use crate::operations::{Subject, wire};
 
 /// The largest request body. It fits the pack names of a terabyte of records.
@@ -37,11 +35,13 @@ pub fn subject() -> Subject {
         routes: vec![
             routes!(source),
             routes!(packs),
+            routes!(partial_packs),
             routes!(read_blob),
             routes!(begin, finish),
             routes!(missing),
             routes!(put_blob),
             routes!(put_pack),
+            routes!(reconcile),
             routes!(name_buckets),
         ],
     }
@@ -56,6 +56,14 @@ pub struct PackOwnerQuery {
     /// Whether to leave out the accounts' records that only the backup's master key can decrypt.
     #[serde(default)]
     without_master_key: bool,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct UserQuery {
+    /// The ID of the user.
+    user: u64,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -100,9 +108,7 @@ async fn read(body: Body) -> Result<Bytes> {
 )]
 pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     let (founded_ms, restoring_ms) = api.services.backups.state().await?;
-    let missing = api.services.backups.missing_names().await?;
-    let missing_range = |MissingNames { bucket, names }| MissingRange { bucket, from: names.from, to: names.to };
-    let missing_ranges = missing.into_iter().map(missing_range).collect();
+    let missing_ranges = missing_ranges(&api.services.backups.missing_names().await?);
     let keys = &api.services.master_keys;
     let check = |key| hex::encode(master_keys::fingerprint(&key));
     Ok(Json(BackupSource {
@@ -114,7 +120,13 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
         master_key_check: check(keys.newest().0),
         known_key_checks: keys.all().into_iter().map(check).collect(),
         missing_ranges,
+        is_reconciling: api.services.backups.is_reconciling().await?,
     }))
+}
+
+fn missing_ranges(missing: &[MissingNames]) -> Vec<MissingRange> {
+    let range = |MissingNames { bucket, names }| MissingRange { bucket, from: names.from, to: names.to };
+    missing.iter().cloned().map(range).collect()
 }
 
 /// Read the packs of a user or of the accounts
@@ -125,20 +137,48 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     params(PackOwnerQuery), responses((status = 200, content(("application/octet-stream")))),
 )]
 pub async fn packs(State(api): State<AdminApi>, Query(owner): Query<PackOwnerQuery>, body: Body) -> Result<Body> {
-    let known: Arc<HashSet<PackName>> = Arc::new(read(body).await?.as_chunks().0.iter().copied().collect());
-    let packs = api.services.backups.packs(owner.user.map(UserId)).await?;
+    let known = read(body).await?;
+    stream_packs(api.services.backups.packs(owner.user.map(UserId)).await?, &known)
+}
+
+/// Read the packs of those groups of a user that are available
+///
+/// The request body lists the names of the packs that the caller already has. The response ends with the key ranges that
+/// the packs lack.
+#[utoipa::path(
+    post, path = "/backup/partial-packs", operation_id = "read_partial_packs",
+    request_body(content(("application/octet-stream"))),
+    params(UserQuery), responses((status = 200, content(("application/octet-stream")))),
+)]
+pub async fn partial_packs(State(api): State<AdminApi>, Query(query): Query<UserQuery>, body: Body) -> Result<Body> {
+    let known = read(body).await?;
+    stream_packs(api.services.backups.partial_packs(UserId(query.user)).await?, &known)
+}
+
+fn stream_packs(packs: Packs, known_names: &[u8]) -> Result<Body> {
+    let known: Arc<HashSet<PackName>> = Arc::new(known_names.as_chunks().0.iter().copied().collect());
+    let end = last_frame(packs.missing_names())?;
     let frames = stream::try_unfold(packs, move |mut packs| {
         let known = known.clone();
         async move { Ok::<_, ClusterError>(packs.next(&known).await?.map(|next| (frame(next), packs))) }
     });
     let frames = frames.inspect_err(|error| tracing::warn!(%error, "a backup could not read the records of a user"));
-    Ok(Body::from_stream(frames.chain(stream::iter([Ok(vec![0; PACK_HEAD_BYTES])]))))
+    Ok(Body::from_stream(frames.chain(stream::iter([Ok(end)]))))
 }
 
 fn frame(NextPack { name, files }: NextPack) -> Vec<u8> {
     let (records, payloads) = files.unwrap_or_default();
     let sizes = [&records, &payloads].map(|file| (file.len() as u32).to_be_bytes());
     [&name[..], sizes.as_flattened(), &records, &payloads].concat()
+}
+
+fn last_frame(missing: &[MissingNames]) -> Result<Vec<u8>> {
+    let mut list = Vec::new();
+    if !missing.is_empty() {
+        serde_json::to_writer(&mut list, &missing_ranges(missing))
+            .map_err(|error| ClusterError::caused_by(ErrorKind::Internal, "list the missing ranges", error))?;
+    }
+    Ok(frame(NextPack { name: PackName::default(), files: Some((list.into(), Bytes::new())) }))
 }
 
 /// Read one piece of a blob
@@ -246,6 +286,19 @@ pub async fn put_pack(
         Some(user) => api.services.backups.put_records(backup_ms, UserId(user), pack, payloads).await?,
         None => api.services.backups.put_accounts(backup_ms, pack, !of.without_master_key).await?,
     }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Begin to reconcile the key ranges of a partial backup
+///
+/// Call it after the bucket names of the users who are whole. Those of the others follow when the cluster's `is_reconciling`
+/// is false.
+#[utoipa::path(
+    post, path = "/restores/{backup_ms}/reconciliation", operation_id = "reconcile_restore",
+    params(("backup_ms" = u64, Path, description = "The time of the backup.")), responses((status = 204)),
+)]
+pub async fn reconcile(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<StatusCode> {
+    api.services.backups.begin_reconciliation(backup_ms).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

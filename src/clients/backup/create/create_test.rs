@@ -27,32 +27,52 @@ const KEEP_ONE: Options = Options { keep: Some(1), full: false, take_over: false
 enum Mock {
     Healthy,
     AnaIsUnreadable,
+    AnaIsPartlyReadable,
     RangeIsMissing,
 }
 
 impl Mock {
-    /// Returns the status and the body of the response.
-    fn respond(self, method: &str, path: &str) -> (u16, Vec<u8>) {
+    /// Returns the status and the body of the response. `earlier` has the paths of the earlier requests.
+    fn respond(self, method: &str, path: &str, earlier: &[String]) -> (u16, Vec<u8>) {
+        // A reconciliation lasts for two requests.
+        let since_reconciliation = earlier.iter().rev().position(|path| path.ends_with("/reconciliation"));
+        let is_reconciling = since_reconciliation.is_some_and(|requests| requests < 2);
+        let is_reconciled = since_reconciliation.is_some() && !is_reconciling;
         match (method, path) {
             ("GET", "/backup") => {
                 let gap = json!([{ "bucket": "shelf", "from": "m", "to": "t" }]);
                 let missing = if self == Self::RangeIsMissing { gap } else { json!([]) };
                 let source = json!({
-                    "cluster": "mock", "founded_ms": 1, "release": "1", "level": 2, "master_key_check": "key",
-                    "missing_ranges": missing,
+                    "cluster": "mock", "founded_ms": 1, "release": "1", "level": 4, "master_key_check": "key",
+                    "missing_ranges": missing, "is_reconciling": is_reconciling,
                 });
                 (200, source.to_string().into_bytes())
             }
             // A status of 503 has the same result, but only after the pauses between the retries.
-            ("POST", "/backup/packs?user=1") if self == Self::AnaIsUnreadable => (500, Vec::new()),
-            ("POST", _) if path.starts_with("/backup/packs") => (200, pack_of_accounts()),
+            ("POST", "/backup/packs?user=1") if matches!(self, Self::AnaIsUnreadable | Self::AnaIsPartlyReadable) => {
+                (500, Vec::new())
+            }
+            ("POST", "/backup/partial-packs?user=1") if self == Self::AnaIsUnreadable => (409, Vec::new()),
+            ("POST", "/backup/partial-packs?user=1") => {
+                let missing = json!([
+                    { "bucket": "ana--drive", "from": "" },
+                    { "bucket": "attic", "from": "" },
+                    { "bucket": "shelf", "from": "", "to": "t" },
+                ]);
+                (200, pack_of_accounts(&missing.to_string()))
+            }
+            ("POST", _) if path.starts_with("/backup/packs") => (200, pack_of_accounts("")),
+            ("POST", _) if path.ends_with("/buckets?user=1") && self == Self::AnaIsPartlyReadable && !is_reconciled => {
+                (409, Vec::new())
+            }
+            ("POST", _) if path.ends_with("/buckets?user=2") && since_reconciliation.is_some() => (409, Vec::new()),
             ("POST", _) if path.contains("/buckets") => (200, b"[]".to_vec()),
             ("PUT", _) => (200, br#"{"has_accounts": false}"#.to_vec()),
             _ => (200, Vec::new()),
         }
     }
 
-    fn serve(self, mut connection: &TcpStream) {
+    fn serve(self, mut connection: &TcpStream, earlier: &mut Vec<String>) {
         let mut reader = BufReader::new(connection);
         let head: Vec<String> =
             (&mut reader).lines().map(|line| line.unwrap()).take_while(|line| !line.is_empty()).collect();
@@ -61,7 +81,9 @@ impl Mock {
         let mut request_body = vec![0; length.map_or(0, |text| text.parse::<usize>().unwrap())];
         reader.read_exact(&mut request_body).unwrap();
         let words: Vec<&str> = request_line.split(' ').collect();
-        let (status, body) = self.respond(words[0], words[1].strip_prefix(PATH_PREFIX).unwrap());
+        let path = words[1].strip_prefix(PATH_PREFIX).unwrap();
+        let (status, body) = self.respond(words[0], path, earlier);
+        earlier.push(path.to_owned());
         let response = format!("HTTP/1.1 {status} Mock\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
         connection.write_all(&[response.into_bytes(), body].concat()).unwrap();
     }
@@ -70,8 +92,9 @@ impl Mock {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let admin = AdminClient::on_loopback(listener.local_addr().unwrap(), KeyPair::generate()).unwrap();
         std::thread::spawn(move || {
+            let mut paths = Vec::new();
             for connection in listener.incoming() {
-                self.serve(&connection.unwrap());
+                self.serve(&connection.unwrap(), &mut paths);
             }
         });
         Job { admin, repository: Repository::new(BackupLocation::Folder(folder.to_owned())), report }
@@ -79,7 +102,7 @@ impl Mock {
 }
 
 /// Returns a response with one pack. It stands for the records of each user too.
-fn pack_of_accounts() -> Vec<u8> {
+fn pack_of_accounts(missing_ranges: &str) -> Vec<u8> {
     let mut rows = Vec::new();
     for (id, name) in [(UserId(1), "ana"), (UserId(2), "bob")] {
         let user =
@@ -93,7 +116,10 @@ fn pack_of_accounts() -> Vec<u8> {
     response.extend_from_slice(&(payloads.len() as u32).to_be_bytes());
     response.extend_from_slice(&records);
     response.extend_from_slice(&payloads);
-    response.extend_from_slice(&[0; PACK_HEAD_BYTES]);
+    let mut last_head = [0; PACK_HEAD_BYTES];
+    last_head[32..36].copy_from_slice(&(missing_ranges.len() as u32).to_be_bytes());
+    response.extend_from_slice(&last_head);
+    response.extend_from_slice(missing_ranges.as_bytes());
     response
 }
 
@@ -133,6 +159,29 @@ async fn an_unreadable_user_does_not_stop_the_backup_of_the_others() {
     options.allow_missing_users = true;
     job.restore(&snapshot, options).await.unwrap();
     assert_problem(&report, problem);
+    std::fs::remove_dir_all(&folder).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partial_backup_names_what_it_lacks_and_is_restored_only_on_request() {
+    let folder = new_folder();
+    let report = Report::default();
+    let job = Mock::AnaIsPartlyReadable.job(&folder, &report);
+    let name = job.create(KEEP_ONE).await.unwrap();
+    let problems = std::mem::take(&mut report.counts.lock().problems);
+    assert!(problems[0].starts_with("ana: the backup has only the groups that were available"), "{problems:?}");
+    let lacking =
+        ["the drive", "some or all objects of the bucket attic", "some or all objects of the bucket shelf before `t`"];
+    assert_eq!(problems[1..], lacking.map(|what| format!("ana: the backup lacks {what}")));
+
+    let snapshot = job.repository.snapshot(&name).await.unwrap();
+    assert_eq!(snapshot.format, FORMAT_WITH_MISSING_USERS);
+    assert!(snapshot.users[0].is_partial() && !snapshot.users[0].is_complete());
+    let mut options = restore::Options::default();
+    job.restore(&snapshot, options).await.unwrap_err();
+    options.allow_missing_users = true;
+    job.restore(&snapshot, options).await.unwrap();
+    assert_eq!(report.counts.lock().problems, problems);
     std::fs::remove_dir_all(&folder).unwrap();
 }
 

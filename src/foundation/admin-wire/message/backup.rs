@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 pub const PIECE_BYTES: u64 = 8 << 20;
 
 /// The size of a pack's header in the response to `POST /backup/packs`. The header has the pack's name and the sizes of
-/// its two files (4 bytes each, big endian), which are 0 if the caller already has the pack. A header of zeros ends the
-/// response.
+/// its two files (4 bytes each, big endian), which are 0 if the caller already has the pack. A name of zeros ends the
+/// response. Its first file is empty, or lists the `MissingRange`s of partial packs in JSON.
 pub const PACK_HEAD_BYTES: usize = 40;
 
 /// What a backup needs to know about the cluster.
@@ -36,6 +36,10 @@ pub struct BackupSource {
     #[serde(default)]
     #[schema(required)]
     pub missing_ranges: Vec<MissingRange>,
+    /// Whether the key ranges are being reconciled, after a recovery or for the restore of a partial backup.
+    #[serde(default)]
+    #[schema(required)]
+    pub is_reconciling: bool,
 }
 
 /// The objects between two keys, which a backup lacks.

@@ -68,7 +68,7 @@ async fn drain_lost_disks(nodes: &Nodes) {
 }
 
 /// Records `LOST_DISKS` as the voters of a group, which makes the other nodes delete their replicas, and drains them.
-async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
+pub(super) async fn strand_on_drained_disks(nodes: &mut Nodes, group: GroupId) {
     admit_lost_disks(nodes).await;
     nodes.run(LOST_DISKS[0]).await;
     let nodes = &*nodes;

@@ -77,7 +77,7 @@ async fn link_to(bucket: &TestBucket, target: BucketSpace) -> LinkRecord {
 }
 
 /// Leaves the records as they are when the target of a parcel has lost it after its acknowledgement.
-async fn lose_parcel(bucket: &TestBucket) -> BucketSpace {
+pub(super) async fn lose_parcel(bucket: &TestBucket) -> BucketSpace {
     let target = send_parcel(bucket).await;
     let acknowledge = RangeChange::Acknowledge { to: target.owner, through: link_to(bucket, target).await.sent };
     assert_eq!(bucket.cluster.metadata().commit_range(bucket.home.owner, acknowledge).await.unwrap(), Outcome::Done);
