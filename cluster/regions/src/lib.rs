@@ -2,6 +2,7 @@
 //! (docs/internals/regions.md). This crate decides what is sent, in which order, and how results are handled.
 //! `metadata::apply` decides which versions belong where, and the caller provides the transport (`RegionLink`).
 
+mod arrival;
 mod comparison;
 mod drive;
 mod fault;

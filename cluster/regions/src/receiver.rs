@@ -31,6 +31,7 @@ use onggi_metadata::upload::{self, NewPart, UploadRecord};
 use onggi_metadata::view::MetadataView;
 use onggi_types::format::{Level, Record};
 
+use crate::arrival;
 use crate::comparison::{NamedVersion, destination_versions};
 use crate::drive::{DriveReceiver, NameRules};
 use crate::link::{RegionCall, RegionCallHandler, RegionLink, RegionMethod};
@@ -84,7 +85,6 @@ struct ReplicaTargetBucket {
     key: Option<KeyChoice>,
     owner: OwnerKey,
     bucket: BucketId,
-    home: BucketId,
     is_divided: bool,
     quota_bytes: Option<u64>,
 }
@@ -223,7 +223,6 @@ impl VersionReceiver {
             key,
             owner,
             bucket: bucket.id,
-            home: bucket.home_id(),
             is_divided: is_divided(&bucket),
             quota_bytes: user.quota_bytes,
         })
@@ -348,22 +347,22 @@ impl VersionReceiver {
         }
     }
 
-    /// Returns the id of the upload for a version that is sent in pieces. It differs between buckets, because all buckets of
-    /// an owner key count the references to a manifest under that id. Releases below format level 4 use the version's id.
-    fn upload_id(&self, target_bucket: &ReplicaTargetBucket, version: VersionId) -> UploadId {
-        let mut id = version.0;
-        if self.metadata.level() >= Level(4) {
-            let digest = Md5::new().chain_update(id).chain_update(target_bucket.home.0.to_be_bytes()).finalize();
-            // The first half is the version's clock, by which uploads are listed.
-            id[8..].copy_from_slice(&digest[8..]);
+    /// Returns the id of the upload for a version that is sent in pieces. Releases below format level 4 use the version's id.
+    async fn upload_id(&self, target_bucket: &ReplicaTargetBucket, key: &str, version: VersionId) -> Result<UploadId> {
+        if self.metadata.level() < Level(4) {
+            return Ok(UploadId(version.0));
         }
-        UploadId(id)
+        let read = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
+            arrival::upload_id(view, BucketSpace::new(owner, range.id), range.home_id(), version)
+        };
+        let range = self.metadata.read_name(target_bucket.space().into(), key.to_owned(), read).await?;
+        Ok(range.ok_or_else(deleted_bucket)?.found)
     }
 
     /// Returns the pieces of a version that have arrived. They are the parts of its upload.
     async fn pieces(&self, target_bucket: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
         let bucket = target_bucket.bucket;
-        let upload = self.upload_id(target_bucket, replica.version);
+        let upload = self.upload_id(target_bucket, &replica.key, replica.version).await?;
         let key = replica.key;
         let earlier_id = UploadId(replica.version.0);
         if upload != earlier_id {
@@ -410,7 +409,7 @@ impl VersionReceiver {
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
         let target_bucket = &self.range_of(&self.resolve_target(&put.target).await?, &put.key).await?;
-        let upload = self.upload_id(target_bucket, put.version);
+        let upload = self.upload_id(target_bucket, &put.key, put.version).await?;
         let sealed_key = self.sealed_key_of(target_bucket, put.key.clone(), upload).await?;
         let key = match &sealed_key {
             Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
@@ -460,7 +459,7 @@ impl VersionReceiver {
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
         let target_bucket = &self.range_of(&self.resolve_target(&finish.target).await?, &finish.replica.key).await?;
-        let upload = self.upload_id(target_bucket, finish.replica.version);
+        let upload = self.upload_id(target_bucket, &finish.replica.key, finish.replica.version).await?;
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
         let sealed_key = self.sealed_key_of(target_bucket, finish.replica.key.clone(), upload).await?;
         let commit = Box::pin(self.commit(target_bucket, finish.replica, content));
