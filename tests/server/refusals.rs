@@ -1,4 +1,4 @@
-//! Requests that are refused before their body is sent: a client must not send gigabytes in vain.
+//! Requests that are answered before their body is sent: a client must not send gigabytes in vain.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 
-use crate::http::{s3, send, signed};
-use crate::node::Node;
+use crate::http::{s3, send, signed, unsigned_payload_for};
+use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
 use crate::slow_put::{begin_put, begin_put_as, begin_put_until_asked, status_line};
 
 #[tokio::test]
@@ -100,4 +100,20 @@ fn a_small_body_does_not_cost_the_connection() {
         let refused = read_response_head(&mut stream);
         assert!(refused.starts_with("http/1.1 404") && refused.contains("connection: close"), "{why}: {refused}");
     }
+}
+
+/// A piece of an upload gets such a response if another request has completed the upload meanwhile.
+#[test]
+fn a_client_can_finish_its_body_after_an_early_success() {
+    let node = Node::start(&[]);
+    let body = vec![0; 8 << 20];
+    let request = unsigned_payload_for("s3", Method::GET, &format!("{}/", node.s3), &body, ACCESS_KEY, SECRET_KEY);
+    let headers = request.headers().iter().map(|(name, value)| format!("{name}: {}\r\n", value.to_str().unwrap()));
+    let head = format!("GET / HTTP/1.1\r\n{}\r\n", headers.collect::<String>());
+    let mut stream = TcpStream::connect(node.s3.trim_start_matches("http://")).unwrap();
+    stream.write_all(head.as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("Connection: close"), "{response}");
+    stream.write_all(&body).expect("the node still reads");
 }

@@ -49,7 +49,7 @@ pub struct Activity {
     reading: AtomicUsize,
     /// Whether a write is blocked because the client is not reading.
     is_write_blocked: AtomicBool,
-    has_refused_body: AtomicBool,
+    has_unread_body: AtomicBool,
     /// HTTP/1 only: bytes of a response that hyper has taken since its buffer was last empty.
     buffered_bytes: AtomicUsize,
     /// Whether the response waits until that buffer is empty.
@@ -69,7 +69,7 @@ impl Activity {
             waiting: AtomicUsize::new(0),
             reading: AtomicUsize::new(0),
             is_write_blocked: AtomicBool::new(false),
-            has_refused_body: AtomicBool::new(false),
+            has_unread_body: AtomicBool::new(false),
             buffered_bytes: AtomicUsize::new(0),
             awaits_flush: AtomicBool::new(false),
             share: ConnectionShare::default(),
@@ -105,10 +105,10 @@ impl Activity {
         self.opened.elapsed()
     }
 
-    /// Records that a request was refused while its body may still be arriving, so that the connection lingers when it
+    /// Records that a request was answered while its body may still be arriving, so that the connection lingers when it
     /// closes.
-    pub fn note_refused_body(&self) {
-        self.has_refused_body.store(true, Ordering::Relaxed);
+    pub fn note_unread_body(&self) {
+        self.has_unread_body.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether the connection was idle or stalled for too long, or its request headers take too long.
@@ -217,7 +217,7 @@ impl Drop for RequestGuard {
     }
 }
 
-/// A socket that records activity, and lingers at its end if a request body was refused.
+/// A socket that records activity, and lingers at its end if a request body may still be arriving.
 pub struct ActiveStream<S> {
     inner: S,
     activity: Arc<Activity>,
@@ -305,7 +305,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
         let this = &mut *self;
         if this.linger.is_none() {
             ready!(Pin::new(&mut this.inner).poll_shutdown(cx))?;
-            if !this.activity.has_refused_body.load(Ordering::Relaxed) {
+            if !this.activity.has_unread_body.load(Ordering::Relaxed) {
                 return Poll::Ready(Ok(()));
             }
         }

@@ -199,8 +199,9 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
         Box::pin(async move {
             let has_body = !request.body().is_end_stream();
             let mut response = service.call(request, info, guard).await;
-            if has_body && !response.status().is_success() {
-                activity.note_refused_body();
+            // In HTTP/1, a success closes the connection if it has not read the whole body.
+            if has_body && (!response.status().is_success() || response.headers().contains_key(CONNECTION)) {
+                activity.note_unread_body();
             }
             if !http2 && limit.should_evict(&activity) {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

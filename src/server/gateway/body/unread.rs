@@ -77,7 +77,8 @@ where
         let remaining = slot.lock().take();
         if self.is_http2 {
             let is_refused = response.status().as_u16() >= 400;
-            match remaining.filter(|body| is_refused && !body.is_end_stream()) {
+            // A success often leaves only the end of the stream unread, which is not worth a task.
+            match remaining.filter(|body| !body.is_end_stream() && (is_refused || body.size_hint().lower() > 0)) {
                 // A client that is asked for its password may finish this request first. If the response comes earlier,
                 // curl 7 waits for ever unless the stream is reset with it.
                 Some(body) if self.is_anonymous && response.status() == StatusCode::UNAUTHORIZED => {
@@ -164,8 +165,8 @@ impl<B> Drop for ReturnedBody<B> {
     }
 }
 
-// After a refusal, the client may still be sending the body. Closing at once would reset the connection, and the reset
-// can overtake the response: the client would see a broken pipe instead of the error.
+// After an early response, the client may still be sending the body. Closing at once would reset the connection, and the
+// reset can overtake the response: the client would see a broken pipe instead.
 
 /// The longest time for which a connection lingers. It is enough for a slow client to notice the response, and a
 /// lingering connection takes no memory.
@@ -294,6 +295,20 @@ mod tests {
         let mut http2 = put(body_with_length(1 << 20));
         *http2.version_mut() = Version::HTTP_2;
         assert!(!closes(http2, 412).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_is_not_reset_after_any_early_response() {
+        for status in [200, 308, 412] {
+            let read = Arc::new(Mutex::new(0));
+            let counter = read.clone();
+            let count = move |frame: &Frame<Bytes>| *counter.lock() += frame.data_ref().map_or(0, Bytes::len);
+            let mut request = put(body_with_length(1 << 20).inspect_frame(count));
+            *request.version_mut() = Version::HTTP_2;
+            assert!(!closes(request, status).await);
+            sleep(STREAM_LINGER_MAX).await;
+            assert_eq!(*read.lock(), 1 << 20, "{status}");
+        }
     }
 
     #[tokio::test]
