@@ -43,6 +43,8 @@ use onggi_metadata::upload::{self, CompleteUpload, NewPart, PartReference};
 use onggi_metadata::view::MetadataView;
 use onggi_storage_engine::env::Environment;
 use onggi_types::format::Record;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -115,9 +117,13 @@ impl Region {
         KeyRing::new(self.cluster.metadata(), Arc::new(SecretBox::new(&[7; 32])), None)
     }
 
+    fn sender(&self, link: Arc<dyn RegionLink>) -> RegionSender {
+        RegionSender::new(self.cluster.metadata(), self.cluster.data(), self.keys(), link)
+            .with_write_expiry(WRITE_EXPIRY)
+    }
+
     fn begin_to_send(&self, link: Arc<dyn RegionLink>) {
-        let sender = RegionSender::new(self.cluster.metadata(), self.cluster.data(), self.keys(), link);
-        tokio::spawn(sender.with_write_expiry(WRITE_EXPIRY).run(self.stop.clone()));
+        tokio::spawn(self.sender(link).run(self.stop.clone()));
     }
 
     async fn put(&self, key: &str, bytes: usize) {
@@ -297,7 +303,7 @@ impl RegionLink for NoRegions {
 struct Wire {
     receiver: RegionReceiver,
     is_cut: AtomicBool,
-    /// If set, every third call is executed but its response is lost, and every fifth body is interrupted.
+    /// If set, a third of the calls are executed but their responses are lost, and a fifth of the bodies are interrupted.
     is_faulty: bool,
     /// Number of batches that will arrive with corrupted content.
     spoiled: AtomicU64,
@@ -342,8 +348,10 @@ impl RegionLink for Wire {
         self.head_bytes.fetch_add(call.head.len() as u64, Ordering::Relaxed);
         let receiver = self.receiver.clone();
         let bytes = self.bytes.clone();
-        let is_lost = self.is_faulty && number % 3 == 2;
-        let breaks_off = self.is_faulty && number % 5 == 4;
+        // Faults with a fixed period would hit the same step of every attempt that makes as many calls.
+        let mut dice = StdRng::seed_from_u64(number);
+        let is_lost = self.is_faulty && dice.random_ratio(1, 3);
+        let breaks_off = self.is_faulty && dice.random_ratio(1, 5);
         let body: ContentStream = match call.body {
             None => Box::pin(stream::empty()),
             Some(body) => {
@@ -385,7 +393,8 @@ fn remote_destination() -> Destination {
 async fn versions_of_all_sizes_arrive_over_a_faulty_network() {
     let here = Region::new().await;
     let there_region = Region::new().await;
-    here.replicate(remote_destination(), Wire::to(&there_region, true)).await;
+    here.set_rule(BUCKET, remote_destination()).await;
+    tokio::spawn(here.sender(Wire::to(&there_region, true)).with_constant_backoff().run(here.stop.clone()));
     for bytes in [0, 1, 32 << 10, (32 << 10) + 1, 1 << 20, (1 << 20) + 1, (16 << 20) + 5] {
         here.put(&format!("size/{bytes}"), bytes).await;
     }

@@ -107,6 +107,12 @@ impl RegionSender {
         Self { remote_states: RemoteStates::new(expiry), ..self }
     }
 
+    /// Keeps the pauses after failed calls short, for tests in which many calls fail.
+    #[cfg(test)]
+    pub(crate) fn with_constant_backoff(self) -> Self {
+        Self { backoff: Backoff::constant(), ..self }
+    }
+
     /// Returns what the destinations lack, summed over the key ranges of each bucket that this node is responsible for.
     pub fn lags(&self) -> Vec<Lag> {
         self.lags.all()

@@ -396,9 +396,16 @@ const ATTEMPTS_MAX: u32 = 10;
 const REMEMBERED_MAX: usize = 10_000;
 
 /// The pauses of destinations, and the failed attempts of versions. Cheap to clone.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Backoff {
     inner: Arc<Mutex<BackoffState>>,
+    pause_max: Duration,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self { inner: Arc::default(), pause_max: PAUSE_MAX }
+    }
 }
 
 #[derive(Default)]
@@ -415,6 +422,12 @@ struct Pause {
 }
 
 impl Backoff {
+    /// Returns a backoff whose pauses do not grow.
+    #[cfg(test)]
+    pub fn constant() -> Self {
+        Self { pause_max: PAUSE_MIN, ..Self::default() }
+    }
+
     pub fn is_due(&self, destination_key: BucketDestination) -> bool {
         self.with(|inner| inner.pauses.get(&destination_key).is_none_or(|pause| pause.until <= Instant::now()))
     }
@@ -427,7 +440,7 @@ impl Backoff {
         }
         self.with(|inner| {
             let length =
-                inner.pauses.get(&destination_key).map_or(PAUSE_MIN, |pause| (pause.length * 2).min(PAUSE_MAX));
+                inner.pauses.get(&destination_key).map_or(PAUSE_MIN, |pause| (pause.length * 2).min(self.pause_max));
             inner.pauses.insert(destination_key, Pause { until: Instant::now() + length, length, is_reachable: None });
         });
     }
