@@ -31,19 +31,23 @@ pub(crate) fn create(
     location: &str,
     versioning: Versioning,
 ) -> Decision<Outcome> {
-    let owner_space = OwnerSpace(owner);
     if let Some(existing) = query::bucket(draft.view(), owner, name)? {
         return Ok(Outcome::BucketCreated { bucket: existing.id });
     }
-    let mut owner_record: OwnerRecord = draft.get(&owner_space.owner())?.unwrap_or_default();
-    owner_record.last_bucket += 1;
-    let id = BucketId(owner_record.last_bucket);
+    let owner_record: OwnerRecord = draft.get(&OwnerSpace(owner).owner())?.unwrap_or_default();
+    let id = BucketId(owner_record.last_bucket + 1);
     let empty = BucketRecord::new(id, name.to_owned(), draft.time_ms);
     let record = BucketRecord { location: location.to_owned(), versioning, ..empty };
-    draft.put(owner_space.owner(), &owner_record);
-    draft.put(owner_space.bucket_name(name), &id);
-    draft.put(BucketSpace::new(owner, id).bucket(), &record);
+    insert(draft, owner, owner_record, &record);
     Ok(Outcome::BucketCreated { bucket: id })
+}
+
+/// Writes the records of a bucket whose name and id are free, and marks the id as used.
+pub(crate) fn insert(draft: &mut Draft<'_>, owner: OwnerKey, mut owner_record: OwnerRecord, record: &BucketRecord) {
+    owner_record.last_bucket = owner_record.last_bucket.max(record.id.0);
+    draft.put(OwnerSpace(owner).owner(), &owner_record);
+    draft.put(OwnerSpace(owner).bucket_name(&record.name), &record.id);
+    draft.put(BucketSpace::new(owner, record.id).bucket(), record);
 }
 
 /// Creates a bucket with Object Lock. It is idempotent, like `create`.

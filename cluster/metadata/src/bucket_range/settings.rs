@@ -50,12 +50,16 @@ impl SettingsCopy {
     pub fn bucket(&self) -> Result<BucketRecord> {
         Ok(BucketRecord::from_bytes(&self.bucket)?)
     }
+
+    /// Like `bucket`, for `apply`, where an error would stop the group.
+    fn bucket_or_refusal(&self) -> Result<BucketRecord, Refusal> {
+        self.bucket().map_err(|_| Refusal::InvalidMove)
+    }
 }
 
 /// Takes over newer settings, and begins their new resyncs. It creates the range, unless the range has ended.
 pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCopy) -> Decision<()> {
-    // An error would stop the group.
-    let mut record = BucketRecord::from_bytes(&copy.bucket).map_err(|_| Refusal::InvalidMove)?;
+    let mut record = copy.bucket_or_refusal()?;
     let BucketRange { home, shared, .. } = *record.range.take().ok_or(Refusal::InvalidMove)?;
     let home_key = OwnerSpace(space.owner).range_home();
     let range = match bucket::query::bucket_by_id(draft.view(), space.owner, space.bucket)? {
@@ -116,21 +120,17 @@ pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCo
 
 /// Creates a home without names from the settings of another range. Does nothing if another bucket has its id or its name.
 pub(super) fn create_home(draft: &mut Draft<'_>, home: BucketSpace, copy: &SettingsCopy) -> Decision<()> {
-    let BucketRecord { name, .. } = BucketRecord::from_bytes(&copy.bucket).map_err(|_| Refusal::InvalidMove)?;
+    let BucketRecord { name, .. } = copy.bucket_or_refusal()?;
     if draft.exists(&home.bucket())?
         || draft.exists(&home.dropped())?
         || bucket::query::bucket(draft.view(), home.owner, &name)?.is_some()
     {
         return Ok(());
     }
-    let owner_key = OwnerSpace(home.owner).owner();
-    let mut owner: OwnerRecord = draft.get(&owner_key)?.unwrap_or_default();
-    owner.last_bucket = owner.last_bucket.max(home.bucket.0);
+    let owner: OwnerRecord = draft.get(&OwnerSpace(home.owner).owner())?.unwrap_or_default();
     if home.bucket.is_spread() {
         quota::cache_total_if_many_keys(draft, home)?;
     }
-    draft.put(owner_key, &owner);
-    draft.put(OwnerSpace(home.owner).bucket_name(&name), &home.bucket);
     let range = BucketRange {
         names: None,
         shared: SharedState::default(),
@@ -138,7 +138,7 @@ pub(super) fn create_home(draft: &mut Draft<'_>, home: BucketSpace, copy: &Setti
         ..BucketRange::whole(home.bucket)
     };
     let empty = BucketRecord::new(home.bucket, name, draft.time_ms);
-    draft.put(home.bucket(), &BucketRecord { range: Some(Box::new(range)), ..empty });
+    bucket::apply::insert(draft, home.owner, owner, &BucketRecord { range: Some(Box::new(range)), ..empty });
     adopt(draft, home, copy)
 }
 
