@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 
 use crate::account;
 use crate::apply::Draft;
-use crate::bucket;
 use crate::bucket_range::recovery::Stage;
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -95,17 +94,12 @@ pub fn keys_of(view: &dyn MetadataView, user: UserId) -> Result<RangeRecord> {
 
 /// Returns the user's spread buckets whose name begins with `prefix`, after `after`, by name. Read from the system group.
 pub fn buckets(view: &dyn MetadataView, user: UserId, prefix: &str, after: Option<&str>) -> Result<Vec<BucketId>> {
-    let mut buckets = Vec::new();
     if view.get(&SystemSpace.spread_keys(user))?.is_none() {
-        return Ok(buckets);
+        return Ok(Vec::new());
     }
-    for name in account::query::bucket_names_of(view, user, usize::MAX)? {
-        if name.starts_with(prefix) && after.is_none_or(|after| name.as_str() > after) {
-            let name_record = bucket::query::bucket_name(view, &name)?.filter(|name_record| !name_record.pending);
-            buckets.extend(name_record.and_then(|name_record| name_record.spread));
-        }
-    }
-    Ok(buckets)
+    let is_wanted = |name: &str| name.starts_with(prefix) && after.is_none_or(|after| name > after);
+    let names = account::query::confirmed_bucket_names(view, user, is_wanted)?;
+    Ok(names.into_iter().filter_map(|(_, record)| record.spread).collect())
 }
 
 /// Returns the keys in a range that have any record.

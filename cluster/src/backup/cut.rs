@@ -112,7 +112,7 @@ impl Cut {
         // A bucket that is created after its group's view was opened is not missing.
         let expected_buckets = match extent {
             Extent::Whole => Vec::new(),
-            Extent::Partial => metadata.read(Route::System, move |view| confirmed_bucket_names(view, user)).await?,
+            Extent::Partial => bucket_names(metadata, user).await?,
         };
         let mut opener = Opener { metadata, user, extent, unreadable: Vec::new() };
         let mut earlier = BTreeSet::new();
@@ -191,14 +191,9 @@ async fn read_marks(metadata: &MetadataClient, homes: &BTreeSet<BucketSpace>) ->
     Ok(marks)
 }
 
-fn confirmed_bucket_names(view: &dyn MetadataView, user: UserId) -> Result<Vec<String>> {
-    let mut confirmed = Vec::new();
-    for name in account::query::bucket_names_of(view, user, usize::MAX)? {
-        if bucket::query::bucket_name(view, &name)?.is_some_and(|record| !record.pending) {
-            confirmed.push(name);
-        }
-    }
-    Ok(confirmed)
+async fn bucket_names(metadata: &MetadataClient, user: UserId) -> Result<Vec<String>> {
+    let read = move |view: &dyn MetadataView| account::query::confirmed_bucket_names(view, user, |_| true);
+    Ok(metadata.read(Route::System, read).await?.into_iter().map(|(name, _)| name).collect())
 }
 
 impl Opener<'_> {

@@ -1,11 +1,13 @@
 //! Queries for users, access keys, passwords and grants.
-//! Cost: `users`, `access_keys` and `grants` are linear in what they return.
+//! Cost: `users`, `access_keys` and `grants` are linear in what they return, and `confirmed_bucket_names` in the number
+//! of the user's buckets.
 
 use std::ops::ControlFlow;
 
 use onggi_types::format::Record;
 
 use crate::account::{AccessKeyRecord, ClusterRecord, GrantRecord, KeyMakerRecord, PasswordRecord, UserRecord, iam};
+use crate::bucket::{self, BucketNameRecord};
 use crate::error::Result;
 use crate::id::{GrantId, OwnerKey, UserId};
 use crate::key::{self, Key, OwnerSpace, SystemKey, SystemSpace};
@@ -75,6 +77,20 @@ pub fn bucket_names_of(view: &dyn MetadataView, user: UserId, limit: usize) -> R
         Key::System(SystemKey::UserBucket { name, .. }) => Ok(name),
         other => Err(key::out_of_place(&other)),
     })
+}
+
+/// Returns the user's bucket names that are wanted and not pending, with their records.
+pub fn confirmed_bucket_names(
+    view: &dyn MetadataView,
+    user: UserId,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<(String, BucketNameRecord)>> {
+    let mut confirmed = Vec::new();
+    for name in bucket_names_of(view, user, usize::MAX)?.into_iter().filter(|name| is_wanted(name)) {
+        let record = bucket::query::bucket_name(view, &name)?.filter(|record| !record.pending);
+        confirmed.extend(record.map(|record| (name, record)));
+    }
+    Ok(confirmed)
 }
 
 pub(crate) fn owns_bucket_name(view: &dyn MetadataView, user: UserId) -> Result<bool> {

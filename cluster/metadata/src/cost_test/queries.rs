@@ -180,6 +180,7 @@ fn measure_cluster(bed: &mut Bed) {
         crate::source::query::source_jobs(view);
         replication::query::replicated_buckets(view);
         backup::derived_rows(view, UserId::ROOT, owner(), Level::NEWEST);
+        account::query::confirmed_bucket_names(view, UserId::ROOT, |_| true);
         spread::buckets(view, UserId::ROOT, "", None);
         spread::keys_in(view, spread::window(owner()));
         bucket::quota::bytes_in(view, owner(), spread::window(owner()));
