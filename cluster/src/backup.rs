@@ -439,7 +439,8 @@ impl Backups {
 
     /// Ends a restore. If names are in no key range, it requests the reconciliation that gives them to one.
     pub async fn finish(&self, backup_ms: u64) -> Result<()> {
-        // An earlier round would disturb the restore of other users, and a later request could be lost.
+        // A round holds up the restore of other users, so it comes last. It is requested before the restore ends, because
+        // nobody would repeat the request after a crash. A partial backup has had its round by now, and lacks no names.
         let (_, restoring_ms) = self.state().await?;
         if restoring_ms == Some(backup_ms) && !self.missing_names().await?.is_empty() {
             self.metadata.request_reconciliation().await?;

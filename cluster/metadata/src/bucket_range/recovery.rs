@@ -72,9 +72,12 @@ impl RecoveryState {
         self.round > 0
     }
 
-    /// Returns whether a parcel from a group with this `lost_since` has the later state of the names that this group has too.
-    /// The group that has given them up has lost its entries from an earlier clock on, because its parcel has raised the
-    /// clock of the other. In a tie, the parcel wins: a repair moves a range into the one that still spans it.
+    /// Decides which record of a version stays if both this group and a parcel have one. `lost_since` is that of the
+    /// parcel's group.
+    ///
+    /// Two groups have a name if one has discarded the entry that moved it to the other. That move has raised the other's
+    /// clock, so the group with the earlier `lost_since` has the outdated record. In a tie the parcel wins, because a
+    /// repair moves the newer range into the one that still spans it.
     pub(crate) fn is_outdated_by(self, lost_since: Option<u64>) -> bool {
         self.is_reconciling() && self.lost_since.unwrap_or(u64::MAX) <= lost_since.unwrap_or(u64::MAX)
     }

@@ -56,7 +56,8 @@ impl MetadataClient {
         Ok(state.stage == Stage::Bounds && state.lost_since.is_some())
     }
 
-    /// Call it before the user's messages are delivered, because a parcel for a missing home is discarded.
+    /// Creates the user's lost homes from the settings of their other ranges. This must precede the delivery of the user's
+    /// messages, because a parcel for a missing home is discarded.
     pub(super) async fn create_lost_homes(&self, round: u64, user: UserId) -> Result<()> {
         let mut remains = RemainsByHome::default();
         for owner in self.remaining_keys(user).await? {
