@@ -73,8 +73,11 @@ impl MetadataClient {
                 && self.bucket_record(home).await?.is_none()
                 && self.is_home_expected(home, bucket_name.clone()).await?
             {
-                tracing::warn!(bucket = bucket_name, "the lost home of a divided bucket is created again");
                 self.repair(round, home.owner, Repair::CreateHome { home: home.bucket, settings }).await?;
+                // The repair does nothing if another bucket has the name.
+                if self.bucket_record(home).await?.is_some() {
+                    tracing::warn!(bucket = bucket_name, "the lost home of a divided bucket was created again");
+                }
             }
         }
         Ok(())
