@@ -24,6 +24,7 @@ use onggi_tasks::spawn;
 use onggi_types::layout::SpreadBuckets;
 use tokio_util::sync::CancellationToken;
 
+use crate::client::ranges::reconciliation::reconciling_error;
 use crate::client::{MetadataClient, NeedsUpgrade, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
@@ -156,6 +157,10 @@ impl MetadataClient {
     ) -> Result<Outcome> {
         let owner = record.key();
         let reservation = record.reservation;
+        // The group would give out the id of a lost home again, and that bucket's other ranges would then be dropped.
+        if record.spread.is_none() && Box::pin(self.may_have_lost_home(owner)).await? {
+            return Err(reconciling_error());
+        }
         let change = if record.spread.is_none() && name.ends_with(DRIVE_SUFFIX) {
             OwnerChange::CreateTree { name: name.to_owned() }
         } else {

@@ -1,7 +1,8 @@
 //! Saves the other ranges of a bucket whose home is lost, because a recovery has discarded its creation, or a partial
 //! backup lacks its group (docs/internals/key-ranges.md).
 //!
-//! Invariant: while a reconciliation may still create a home again, its ranges are not dropped and its name stays.
+//! Invariant: while a reconciliation may still create a home again, its ranges are not dropped, its name stays, and no
+//! new bucket gets its id.
 
 use std::collections::BTreeMap;
 
@@ -42,13 +43,18 @@ impl RemainsByHome {
 }
 
 impl MetadataClient {
-    /// Returns whether a home under this key may be missing only until the reconciliation has created it again.
+    /// Returns whether a home under this key is missing, and the reconciliation may still create it again.
     pub(crate) async fn may_have_lost_home(&self, owner: OwnerKey) -> Result<bool> {
         if !self.has_unrepaired_loss(owner).await? {
             return Ok(false);
         }
-        let maps = self.read(Route::System, query::maps).await?;
-        Ok(maps.iter().any(|(user, home, _)| user.key_of(*home) == owner))
+        for (user, home, _) in self.read(Route::System, query::maps).await? {
+            let home = BucketSpace::for_user(user, home);
+            if home.owner == owner && self.bucket_record(home).await?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn has_unrepaired_loss(&self, owner: OwnerKey) -> Result<bool> {

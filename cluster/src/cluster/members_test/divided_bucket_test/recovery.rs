@@ -143,8 +143,17 @@ async fn a_parcel_that_its_target_has_lost_is_delivered_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_keeps_its_name_and_its_other_ranges_if_the_creation_of_its_home_is_discarded() {
+    assert_survives_the_loss_of_its_home(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_bucket_does_not_get_the_id_of_a_lost_home() {
+    assert_survives_the_loss_of_its_home(false).await;
+}
+
+async fn assert_survives_the_loss_of_its_home(is_spread: bool) {
     let mut nodes = Nodes::bootstrap().await;
-    let bucket = TestBucket::create_with(&nodes, NewBucket::default(), true).await;
+    let bucket = TestBucket::create_with(&nodes, NewBucket::default(), is_spread).await;
     let home = bucket.home;
     bucket.put("a", &large()).await;
     bucket.put("x", &large()).await;
@@ -164,11 +173,18 @@ async fn a_bucket_keeps_its_name_and_its_other_ranges_if_the_creation_of_its_hom
     let bucket = TestBucket { cluster: nodes.on(FIRST).clone(), home };
     let metadata = bucket.cluster.metadata();
     metadata.release_name_if_deleted(NAME).await.unwrap();
+    until("another bucket is created under the user's own key", async || {
+        let created = metadata.create_bucket_steps(UserId::ROOT, "other".to_owned(), NewBucket::default(), false).await;
+        created.is_ok()
+    })
+    .await;
     until("the cluster is reconciled", async || {
         metadata.recovery_state(GroupId::SYSTEM).await.unwrap().round > 0 && metadata.check_reconciled().await.is_ok()
     })
     .await;
-    assert!(metadata.find_bucket(UserId::ROOT, NAME).await.unwrap().is_some());
+    for name in [NAME, "other"] {
+        assert!(metadata.find_bucket(UserId::ROOT, name).await.unwrap().is_some(), "{name}");
+    }
     assert_eq!(metadata.range_map(home).await.unwrap().unwrap().ids(), [home.bucket, upper.bucket]);
     bucket.put("b", &SMALL).await;
     assert_eq!(bucket.list("").await.unwrap(), ["b", "x"]);
