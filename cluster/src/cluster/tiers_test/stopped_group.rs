@@ -22,6 +22,7 @@ impl Store {
         let begun = self.cluster.metadata().commit(Change::System(begin)).await.unwrap();
         let Outcome::SplitBegun { child } = begun else { panic!("{begun:?}") };
         until("the group is split", async || self.cluster.placement().group_of(boundary) == child).await;
+        until("the new group is open", async || self.cluster.groups().find(child).is_some()).await;
         let group = self.cluster.groups().find(child).unwrap();
         group.stop().await;
         group.refuse_reads_for_test();
