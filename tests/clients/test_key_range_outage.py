@@ -34,6 +34,7 @@ def test_the_ranges_of_a_group_without_a_majority_are_shown_with_their_names(clu
         s3.put_object(Bucket="logs", Key=name)
     for boundary in "hp":
         admin("bucket", "split", "logs", "--at", boundary)
+    cluster.members[0].admin_text("cluster", "rebalance", "--wait")
     before = admin("bucket", "ranges", "logs")["ranges"]
 
     def settled_voters():
