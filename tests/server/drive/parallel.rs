@@ -103,6 +103,21 @@ async fn pieces_that_arrive_twice_at_once_do_not_exceed_the_limit() {
     }
 }
 
+/// A client that reads only after it has sent everything would not get an earlier response.
+#[tokio::test]
+async fn a_piece_of_a_complete_upload_is_read_to_its_end() {
+    let node = Node::start(&[]);
+    let ana = Client::for_user(&node, "ana").await;
+    let bytes = pattern(BYTES, 1);
+    let session = ana.begin_upload("parallel", BYTES, json!({ "path": "/big.bin" })).await;
+    ana.put("/big.bin", "", b"in the way").await.ok();
+    assert_eq!(ana.put_piece(&session, &bytes, 0, BYTES).await.status.as_u16(), 409);
+    ana.call("/files/delete", json!({ "path": "/big.bin" })).await.ok();
+    let again = ana.put_piece(&session, &bytes, 0, BYTES).await;
+    assert_eq!((again.status.as_u16(), again.header("connection")), (200, ""));
+    assert!(ana.get("/big.bin").await.body[..] == bytes[..]);
+}
+
 #[tokio::test]
 async fn pieces_that_cannot_be_assembled_are_refused_at_once() {
     let node = Node::start(&[]);

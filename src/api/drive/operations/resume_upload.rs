@@ -111,6 +111,11 @@ pub async fn resume(api: &DriveApi, actor: &Actor, session: Session, request: Re
             format!("the upload began with a declared size of {declared} bytes"),
         ));
     }
+    if session.record.kind == SessionKind::Concurrent && session.record.closed {
+        // The upload accepts no more pieces, but its file is not created yet.
+        request::discard(body).await;
+        return finish_if_whole(api, actor, session, total).await;
+    }
     let (session, end) = append(api, actor, session, first..=last, request::pieces(body)).await?;
     // Without a declared size, a file in a single request is as long as the body.
     let is_whole_file = !head.headers.contains_key(CONTENT_RANGE);
