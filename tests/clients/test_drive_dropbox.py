@@ -176,6 +176,9 @@ def test_a_session_of_pieces_side_by_side(sdk, client):
         client.files_upload_session_finish(b"", cursor(len(data)), commit)
     assert refused.value.error.is_concurrent_session_not_closed()
     client.files_upload_session_append_v2(b"", cursor(len(data)), close=True)
+    with pytest.raises(sdk.exceptions.ApiError) as refused:
+        client.files_upload_session_finish(b"more", cursor(len(data)), commit)
+    assert refused.value.error.is_concurrent_session_data_not_allowed()
     made = client.files_upload_session_finish(b"", cursor(len(data)), commit)
     assert (made.size, made.content_hash) == (len(data), content_hash(data))
     assert client.files_download("/dropbox/concurrent.bin")[1].content == data

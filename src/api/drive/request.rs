@@ -6,7 +6,7 @@ use axum::body::{Body, HttpBody, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri};
@@ -234,6 +234,11 @@ pub async fn discard(body: Body) {
     while let Some(Ok(_)) = pieces.next().await {}
 }
 
+/// Reads a body up to its first byte, and returns whether it has one.
+pub async fn has_bytes(body: Body) -> std::result::Result<bool, BoxError> {
+    pieces(body).try_any(|bytes| std::future::ready(!bytes.is_empty())).await
+}
+
 pub fn content_length(headers: &HeaderMap) -> Option<u64> {
     text(headers, CONTENT_LENGTH.as_str())?.parse().ok()
 }
@@ -274,4 +279,17 @@ pub fn at(path: &str) -> Result<At> {
 pub fn revision(text: &str) -> Result<u64> {
     text_form::parse_revision(text)
         .ok_or_else(|| DriveError::invalid(format!("`{}` is not a revision", text.escape_debug())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_broken_body_does_not_count_as_empty() {
+        let broken = futures::stream::repeat_with(|| Err::<Vec<u8>, _>(std::io::Error::other("the stream was reset")));
+        assert!(has_bytes(Body::from_stream(broken.take(3))).await.is_err());
+        assert!(has_bytes(Body::from("x")).await.unwrap());
+        assert!(!has_bytes(Body::empty()).await.unwrap());
+    }
 }

@@ -127,6 +127,8 @@ pub async fn finish_one(
         let piece = Piece { offset: arguments.cursor.offset, close: false, content_hash };
         append_piece(api, actor, &session, piece, headers, body).await?;
         session = api.drive().session(actor, session.record.session).await?;
+    } else if request::has_bytes(body).await.map_err(Error::Body)? {
+        return Err(RouteError::Tagged(tag("concurrent_session_data_not_allowed")).into());
     }
     let target =
         arguments.commit.target().map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
