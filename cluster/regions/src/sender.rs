@@ -11,6 +11,7 @@
 //! taken from the source. A node there stores the bytes and proposes `PutReplica`. If the ID exists, at most its tags
 //! change. The sender then leaves a mark (`marker`), deletes the rows and sets the replication status of the version.
 
+mod backoff;
 mod bucket_list;
 mod bucket_state;
 mod classes;
@@ -41,11 +42,11 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::link::{RegionLink, RegionPermits};
+use crate::sender::backoff::Backoff;
 use crate::sender::bucket_list::BucketSettings;
 use crate::sender::bucket_state::{Lags, Outbox};
 use crate::sender::marker::MarkQueues;
 use crate::sender::offsite::RemoteStates;
-use crate::sender::recipient::Backoff;
 use crate::sender::tasks::{SenderTask, SenderTasks};
 
 pub(crate) use bucket_list::BucketList;

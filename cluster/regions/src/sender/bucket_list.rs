@@ -19,7 +19,7 @@ use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::{MatchBucket, Target};
 use crate::mirror::account::digest;
 use crate::policy::{WITHHELD_TEXT, denials, reduced_settings};
-use crate::sender::recipient::Backoff;
+use crate::sender::backoff::Backoff;
 use crate::sender::{Bucket, BucketDestination};
 
 #[derive(Default)]
