@@ -97,3 +97,35 @@ async fn a_locally_lost_version_is_a_dead_letter_whatever_its_size() {
     here.stop().await;
     there_region.stop().await;
 }
+
+/// Carries one piece after each offer of a version, and breaks off the others.
+struct OnePiecePerAttempt {
+    wire: Arc<Wire>,
+    is_used_up: AtomicBool,
+}
+
+impl RegionLink for OnePiecePerAttempt {
+    fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
+        if call.method == RegionMethod::OfferVersion {
+            self.is_used_up.store(false, Ordering::Relaxed);
+        }
+        if call.method == RegionMethod::PutPiece && self.is_used_up.swap(true, Ordering::Relaxed) {
+            return Box::pin(async { Err(Error::new(ErrorKind::Unavailable, "the wire broke")) });
+        }
+        self.wire.call(region, call)
+    }
+}
+
+/// Growing pauses between the nine attempts would add up to 75 seconds.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backoff_does_not_grow_while_pieces_arrive() {
+    let here = Region::new().await;
+    let there_region = Region::new().await;
+    let link = OnePiecePerAttempt { wire: Wire::to(&there_region, false), is_used_up: AtomicBool::new(false) };
+    here.replicate(remote_destination(), Arc::new(link)).await;
+    here.put_in_parts("parts", &[5 << 20; 9]).await;
+    here.wait_until_sent().await;
+    assert_eq!(there_region.contents(BUCKET).await, here.contents(BUCKET).await);
+    here.stop().await;
+    there_region.stop().await;
+}

@@ -71,6 +71,8 @@ pub enum DeliveryResult {
     Failed(String),
     /// The destination accepts nothing at the moment.
     Refused(String),
+    /// The transfer failed after the destination had stored further pieces.
+    Interrupted(String),
     /// The bytes of the version cannot be read at the moment. Other versions may still arrive.
     Waiting(String),
     /// The transfer continues in a later turn.
@@ -80,7 +82,7 @@ pub enum DeliveryResult {
 pub type DeliveryResults = Vec<(u64, DeliveryResult)>;
 
 fn is_refused(results: &[(u64, DeliveryResult)]) -> bool {
-    results.iter().any(|(_, result)| matches!(result, DeliveryResult::Refused(_)))
+    results.iter().any(|(_, result)| matches!(result, DeliveryResult::Refused(_) | DeliveryResult::Interrupted(_)))
 }
 
 fn is_temporary(error: &Error) -> bool {

@@ -34,6 +34,8 @@ pub struct LargeTransfer<'a> {
     /// Why the version's content cannot be read in this cluster.
     read_error: Arc<OnceLock<String>>,
     has_yielded: AtomicBool,
+    /// Whether the destination has stored a piece that it lacked before.
+    has_advanced: AtomicBool,
 }
 
 struct Piece {
@@ -47,7 +49,13 @@ struct Piece {
 
 impl<'a> LargeTransfer<'a> {
     pub fn new(delivery: &'a Delivery<'a>, source: SourceVersion) -> Self {
-        Self { delivery, source, read_error: Arc::default(), has_yielded: AtomicBool::new(false) }
+        Self {
+            delivery,
+            source,
+            read_error: Arc::default(),
+            has_yielded: AtomicBool::new(false),
+            has_advanced: AtomicBool::new(false),
+        }
     }
 
     pub async fn send(&self) -> DeliveryResult {
@@ -63,6 +71,9 @@ impl<'a> LargeTransfer<'a> {
             // The other side only noticed that a piece was interrupted.
             (Err(_), Some(lost)) => DeliveryResult::Failed(lost.clone()),
             (Err(_), None) if self.has_yielded.load(Ordering::Relaxed) => DeliveryResult::Unfinished,
+            (Err(error), None) if self.has_advanced.load(Ordering::Relaxed) => {
+                DeliveryResult::Interrupted(error.to_string())
+            }
             (Err(error), None) => DeliveryResult::Refused(error.to_string()),
         }
     }
@@ -83,6 +94,8 @@ impl<'a> LargeTransfer<'a> {
         }
         let sent = run_concurrently(sending, PIECES_AT_ONCE_MAX, Result::is_err).await;
         let mut pieces: Vec<PartReference> = sent.into_iter().collect::<Result<_>>()?;
+        // A destination that cannot finish the version may discard its pieces, and would then get them again and again.
+        self.has_advanced.store(false, Ordering::Relaxed);
         pieces.sort_unstable_by_key(|piece| piece.number);
         let is_multipart = self.source.replica.object.as_ref().is_some_and(|object| object.etag.parts.is_some());
         let etag_of_pieces = |_: ETag| ETag {
@@ -178,6 +191,8 @@ impl<'a> LargeTransfer<'a> {
         let body = RegionBody { bytes, pieces: Box::pin(pieces) };
         let call = RegionCall { method: RegionMethod::PutPiece, head: put.to_bytes(), body: Some(body) };
         let answer = sender.link.call(&self.delivery.destination.region, call).await?;
-        Ok(PieceStored::from_bytes(&answer)?.md5)
+        let stored = PieceStored::from_bytes(&answer)?;
+        self.has_advanced.store(true, Ordering::Relaxed);
+        Ok(stored.md5)
     }
 }

@@ -56,6 +56,8 @@ pub struct Page {
 #[derive(Default)]
 struct Attempt {
     settled: Vec<Settled>,
+    /// Whether pieces of an unfinished version have arrived.
+    has_advanced: bool,
     /// Why the destination accepts nothing, if that is the case.
     refusal: Option<String>,
     /// Why some versions could not be read.
@@ -221,14 +223,14 @@ impl Recipient<'_> {
 
     /// Sends rows and settles them. Returns `false` if the destination accepts nothing at the moment.
     pub async fn send_and_settle(&self, rows: Vec<Row>) -> Result<bool> {
-        let Attempt { settled, refusal, unreadable } = match &self.backlog.destination {
+        let Attempt { settled, has_advanced, refusal, unreadable } = match &self.backlog.destination {
             Some(destination) => self.deliver(&self.delivery(destination), rows).await,
             None => {
                 let settled = rows.iter().map(|(clock, _)| self.settled(*clock, Settlement::Dropped)).collect();
                 Attempt { settled, ..Attempt::default() }
             }
         };
-        if !settled.is_empty() {
+        if has_advanced || !settled.is_empty() {
             self.sender.backoff.reset(self.destination_key);
             self.sender.backoff.forget(self.destination_key, settled.iter().map(|settled| settled.clock));
         }
@@ -271,6 +273,7 @@ impl Recipient<'_> {
         }
         let mut delivered = Vec::new();
         let mut failures = Vec::new();
+        let mut has_advanced = false;
         let mut refusal = None;
         let mut unreadable = None;
         for (clock, result) in delivery.deliver(sources).await {
@@ -278,6 +281,10 @@ impl Recipient<'_> {
                 DeliveryResult::Delivered => delivered.extend(sent.remove(&clock)),
                 DeliveryResult::Failed(reason) => failures.push((clock, reason)),
                 DeliveryResult::Refused(error) => refusal = Some(error),
+                DeliveryResult::Interrupted(error) => {
+                    has_advanced = true;
+                    refusal = Some(error);
+                }
                 DeliveryResult::Waiting(reason) => unreadable = Some(reason),
                 DeliveryResult::Unfinished => {}
             }
@@ -293,7 +300,7 @@ impl Recipient<'_> {
             },
             _ => done.extend(delivered.into_iter().map(|row| row.settled)),
         }
-        Attempt { settled: done, refusal, unreadable }
+        Attempt { settled: done, has_advanced, refusal, unreadable }
     }
 
     /// Counts the failed attempts, and returns the rows to give up. A row does not count if its name has moved to another key
