@@ -48,6 +48,8 @@ pub struct Faults {
     /// The longest time that a request or a response travels.
     pub delay_max: Duration,
     pub late_max: Duration,
+    /// The remote throttles a part that follows an accepted part sooner than this.
+    pub part_interval: Duration,
     pub is_down: bool,
     pub is_full: bool,
     pub ignores_conditions: bool,
@@ -72,6 +74,7 @@ struct State {
     gate: Arc<RwLock<()>>,
     /// By the time at which each is due. They are applied before the bucket is next looked at.
     late: Vec<(Instant, LateChange)>,
+    next_part_at: Instant,
 }
 
 impl State {
@@ -101,7 +104,7 @@ impl State {
         } else if self.happens(faults.drop_before) {
             Err(broken())
         } else if self.happens(faults.throttle) {
-            Err(RemoteError::new(RemoteErrorKind::Throttled, "the remote asks to slow down"))
+            Err(throttled())
         } else {
             Ok(())
         }
@@ -110,6 +113,10 @@ impl State {
 
 fn broken() -> RemoteError {
     RemoteError::new(RemoteErrorKind::Unavailable, "the connection to the remote broke")
+}
+
+fn throttled() -> RemoteError {
+    RemoteError::new(RemoteErrorKind::Throttled, "the remote asks to slow down")
 }
 
 /// Adds a remote to the cluster, and makes `remote` answer for all remotes on the machine of `metadata`.
@@ -131,6 +138,7 @@ impl MemoryRemote {
             calls: BTreeMap::new(),
             gate: Arc::default(),
             late: Vec::new(),
+            next_part_at: Instant::now(),
         })))
     }
 
@@ -282,6 +290,12 @@ impl MemoryRemote {
             }
             if faults.is_full && matches!(name, "put" | "put_part") {
                 return Err(RemoteError::new(RemoteErrorKind::Full, "the remote is full"));
+            }
+            if name == "put_part" {
+                if Instant::now() < state.next_part_at {
+                    return Err(throttled());
+                }
+                state.next_part_at = Instant::now() + faults.part_interval;
             }
             let is_late = state.happens(faults.late);
             let response = if is_late { Err(broken()) } else { change(&mut state.bucket) };

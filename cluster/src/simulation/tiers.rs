@@ -62,6 +62,7 @@ const UNRELIABLE: Faults = Faults {
     delay_max: Duration::from_millis(100),
     // This is longer than the grace period of the sweep, so a blob can appear after it was deleted as an orphan.
     late_max: Duration::from_secs(25),
+    part_interval: Duration::ZERO,
     is_down: false,
     is_full: false,
     ignores_conditions: false,

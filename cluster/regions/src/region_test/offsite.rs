@@ -390,6 +390,16 @@ async fn a_large_object_resumes_and_leaves_no_upload_behind() {
     mirrored.region.stop().await;
 }
 
+/// Each attempt gets about one part through. Growing pauses would add up to more than a minute.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backoff_does_not_grow_while_parts_arrive() {
+    let mirrored = Mirrored::started(PLAIN, true).await;
+    mirrored.remote.set_faults(Faults { part_interval: Duration::from_millis(900), ..Faults::default() });
+    mirrored.put("large", 80 << 20).await;
+    mirrored.assert_equal().await;
+    mirrored.region.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_rule_drops_its_queue_and_aborts_its_uploads() {
     let mirrored = Mirrored::started(PLAIN, true).await;

@@ -38,6 +38,7 @@ const UNRELIABLE: Faults = Faults {
     cut_body: 0.0,
     delay_max: Duration::from_millis(200),
     late_max: Duration::from_secs(6),
+    part_interval: Duration::ZERO,
     is_down: false,
     is_full: false,
     ignores_conditions: false,

@@ -33,7 +33,7 @@ use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::sender::offsite::fence::{Fence, hold_time};
-use crate::sender::offsite::job::{Job, JobResult};
+use crate::sender::offsite::job::{Job, JobResult, Setback};
 use crate::sender::offsite::lane::{Lane, LaneKind, Work};
 use crate::sender::offsite::permits::Permits;
 use crate::sender::{BucketDestination, INTERVAL, RegionSender};
@@ -536,7 +536,10 @@ impl Run {
             }
             JobResult::Later => {}
             JobResult::Waiting(reason) => self.refusal = Some(reason.to_owned()),
-            JobResult::Failed { reason, is_overloaded } => {
+            JobResult::Failed(Setback { reason, is_overloaded, has_advanced }) => {
+                if has_advanced {
+                    lane.record_success();
+                }
                 if is_overloaded {
                     self.window = (self.window / 2).max(WINDOW_MIN);
                 }

@@ -45,10 +45,7 @@ pub enum JobResult {
     Later,
     /// Like `Later`, with a reason for the status.
     Waiting(&'static str),
-    Failed {
-        reason: String,
-        is_overloaded: bool,
-    },
+    Failed(Setback),
 }
 
 pub enum Failure {
@@ -61,7 +58,28 @@ pub enum Failure {
     /// The object can never be sent.
     Hopeless(&'static str),
     /// The cause may be the remote or this cluster. The object is never given up.
-    Other { reason: String, is_overloaded: bool },
+    Other(Setback),
+}
+
+/// A failure that slows the mirror down.
+pub struct Setback {
+    pub reason: String,
+    pub is_overloaded: bool,
+    /// Whether the job has sent parts that the next job need not send again.
+    pub has_advanced: bool,
+}
+
+impl Failure {
+    fn other(reason: String, is_overloaded: bool) -> Self {
+        Self::Other(Setback { reason, is_overloaded, has_advanced: false })
+    }
+
+    pub fn after_progress(self) -> Self {
+        match self {
+            Self::Other(setback) => Self::Other(Setback { has_advanced: true, ..setback }),
+            other => other,
+        }
+    }
 }
 
 impl From<RemoteError> for Failure {
@@ -70,9 +88,9 @@ impl From<RemoteError> for Failure {
             RemoteErrorKind::Rejected => Self::Object(error.message),
             RemoteErrorKind::NotFound | RemoteErrorKind::PreconditionFailed => Self::Later,
             RemoteErrorKind::Throttled | RemoteErrorKind::Unavailable | RemoteErrorKind::Unreachable => {
-                Self::Other { reason: error.message, is_overloaded: true }
+                Self::other(error.message, true)
             }
-            _ => Self::Other { reason: error.message, is_overloaded: false },
+            _ => Self::other(error.message, false),
         }
     }
 }
@@ -80,7 +98,7 @@ impl From<RemoteError> for Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let reason = error.to_string();
-        if error.kind().is_loss() { Self::Object(reason) } else { Self::Other { reason, is_overloaded: false } }
+        if error.kind().is_loss() { Self::Object(reason) } else { Self::other(reason, false) }
     }
 }
 
@@ -89,7 +107,7 @@ impl From<Failure> for JobResult {
         match failure {
             Failure::Later | Failure::Object(_) | Failure::Hopeless(_) => Self::Later,
             Failure::Waiting(reason) => Self::Waiting(reason),
-            Failure::Other { reason, is_overloaded } => Self::Failed { reason, is_overloaded },
+            Failure::Other(setback) => Self::Failed(setback),
         }
     }
 }

@@ -118,8 +118,9 @@ impl<'a> Transfer<'a> {
     }
 
     async fn send_in_parts(&self, recorded: Option<&MirrorUploadRecord>) -> Result<(), Failure> {
-        let key = &self.job.key;
         let (upload, arrived) = self.resume_or_begin(recorded).await?;
+        let is_resumable = arrived.is_some();
+        let arrived = arrived.unwrap_or_default();
         let bytes = self.wanted.object.bytes;
         let part_bytes = PART_BYTES.max(bytes.div_ceil(PARTS_MAX));
         let mut parts = Vec::new();
@@ -132,10 +133,12 @@ impl<'a> Transfer<'a> {
                 _ => sending.push(self.put_part(&upload, number, range).boxed()),
             }
         }
-        for part in run_concurrently(sending, PARTS_AT_ONCE_MAX, Result::is_err).await {
-            parts.push(part?);
-        }
+        let sent = run_concurrently(sending, PARTS_AT_ONCE_MAX, Result::is_err).await;
+        let has_advanced = is_resumable && sent.iter().any(Result::is_ok);
+        let sent: Result<Vec<_>, _> = sent.into_iter().collect();
+        parts.extend(sent.map_err(|failure| if has_advanced { failure.after_progress() } else { failure })?);
         parts.sort_unstable_by_key(|part| part.number);
+        let key = &self.job.key;
         match self.job.write(self.store.complete_upload(key, &upload, &parts)).await? {
             Ok(_) => Ok(()),
             Err(error) if error.kind == RemoteErrorKind::Rejected => {
@@ -148,25 +151,25 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// Returns the id of the upload, and the parts that it has.
+    /// Returns the id of the upload, and the parts that it has. They are `None` if the remote does not list them.
     async fn resume_or_begin(
         &self,
         recorded: Option<&MirrorUploadRecord>,
-    ) -> Result<(String, Vec<RemotePart>), Failure> {
+    ) -> Result<(String, Option<Vec<RemotePart>>), Failure> {
         let key = &self.job.key;
         let remote = self.job.target.remote;
         let version = self.wanted.version.version;
         // The job has aborted the upload of another version.
         if let Some(recorded) = recorded.filter(|recorded| recorded.remote == remote && recorded.version == version) {
             return match self.store.list_parts(key, &recorded.id).await {
-                Ok(parts) => Ok((recorded.id.clone(), parts)),
+                Ok(parts) => Ok((recorded.id.clone(), Some(parts))),
                 // A late request may just have completed it, which the next job sees.
                 Err(error) if error.kind == RemoteErrorKind::NoSuchUpload => {
                     self.record(None).await?;
                     Err(Failure::Later)
                 }
                 Err(error) if matches!(error.kind, RemoteErrorKind::Denied | RemoteErrorKind::Unsupported) => {
-                    Ok((recorded.id.clone(), Vec::new()))
+                    Ok((recorded.id.clone(), None))
                 }
                 Err(error) => Err(error.into()),
             };
@@ -179,7 +182,7 @@ impl<'a> Transfer<'a> {
             other => other?,
         };
         self.record(Some(MirrorUploadRecord { remote, id: id.clone(), version })).await?;
-        Ok((id, Vec::new()))
+        Ok((id, Some(Vec::new())))
     }
 
     async fn record(&self, upload: Option<MirrorUploadRecord>) -> Result<(), Failure> {
