@@ -348,7 +348,7 @@ impl MetadataClient {
         self.inner.proposer.led_groups()
     }
 
-    /// Whether this node leads the owner's group, as far as it knows.
+    /// Whether this node leads the owner's group and reaches a majority of it, as far as it knows.
     pub fn leads(&self, owner: OwnerKey) -> bool {
         self.inner.proposer.leads(owner)
     }

@@ -48,7 +48,7 @@ impl Proposer {
     }
 
     pub fn leads(&self, owner: OwnerKey) -> bool {
-        self.leads_group(self.routing.placement.group_of(owner))
+        self.routing.local_group(self.routing.placement.group_of(owner)).is_ok_and(|group| group.leads_majority())
     }
 
     pub fn placement(&self) -> Arc<Placement> {
@@ -69,7 +69,7 @@ impl Proposer {
             .groups
             .all()
             .iter()
-            .filter(|group| group.is_leader())
+            .filter(|group| group.leads_majority())
             .map(|group| (group.id(), group.status().applied_index))
             .collect()
     }

@@ -44,6 +44,7 @@ mod divided_bucket_test;
 mod events_test;
 mod full_disks_test;
 mod held_view_test;
+mod jobs_test;
 mod recent_reads_test;
 mod releases_test;
 mod remote_reads_test;

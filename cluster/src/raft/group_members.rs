@@ -121,6 +121,11 @@ impl Group {
         leads && self.is_participating()
     }
 
+    /// A leader that has lost its majority stays the leader until it hears of a newer one, and all its work fails slowly.
+    pub fn leads_majority(&self) -> bool {
+        self.is_leader() && self.majority_is_up()
+    }
+
     /// Returns the last leader that this node has heard of.
     pub fn leader_hint(&self) -> Option<NodeId> {
         let leader = self.metrics.borrow_watched().current_leader.map(NodeId);

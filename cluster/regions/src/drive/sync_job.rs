@@ -352,4 +352,6 @@ fn update(scheduled: &mut HashMap<Key, ScheduledDrive>, found: Vec<FoundDrive>) 
         };
         scheduled.insert(key, drive);
     }
+    // The next scan may find such a drive again, and must not begin a second run beside the first.
+    scheduled.extend(before.into_iter().filter(|(_, drive)| drive.is_running));
 }
