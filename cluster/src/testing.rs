@@ -136,6 +136,14 @@ pub fn simulate_in_this_process<T: Send>(seed: u64, work: impl AsyncFnOnce() -> 
     })
 }
 
+/// Writes a value that is no record, past the log of its group.
+pub fn write_unreadable_row(cluster: &Cluster, key: &[u8]) {
+    let store = cluster.engine().metadata_store();
+    let mut batch = store.batch();
+    batch.put(key, &[0xFF; 3]);
+    store.apply(batch).expect("writes");
+}
+
 /// Waits until `condition` returns true. Panics after `WAIT_MAX`.
 pub async fn until(description: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + WAIT_MAX;

@@ -356,32 +356,34 @@ pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken)
 }
 
 impl MetadataClient {
-    /// Makes one pass over all bucket names, and finishes interrupted creations and deletions.
+    /// Makes one pass over all bucket names, and finishes interrupted creations and deletions. A bucket that fails does not
+    /// end the pass, which returns the first error.
     pub(crate) async fn finish_all_interrupted(&self, pass: JanitorPass, stop: &CancellationToken) -> Result<()> {
         let is_start = pass == JanitorPass::AtStart;
         let checks_all_buckets = is_start && !self.is_large_cluster();
         let mut after: Option<String> = None;
+        let mut result = Ok(());
         while !stop.is_cancelled() {
             let from = after.take();
             let read = move |view: &dyn MetadataView| bucket::query::bucket_names(view, from.as_deref(), PAGE_NAMES);
             let page = self.read_for_job(None, read).await?;
-            for (name, record) in &page {
+            for (name, record) in page.iter().filter(|(_, record)| self.reaches_owner(record.key())) {
                 let is_led_locally = self.leads(record.key());
                 if record.pending {
                     let is_old = self.now_ms().saturating_sub(record.reserved_ms) >= PENDING_AGE_MIN_MS;
                     if is_start || is_led_locally && is_old {
-                        self.finish_if_pending(name, record.reservation).await?;
+                        result = result.and(self.finish_if_pending(name, record.reservation).await);
                     }
                 } else if is_led_locally || checks_all_buckets {
-                    self.check_bucket(name, record.key()).await?;
+                    result = result.and(self.check_bucket(name, record.key()).await);
                 }
             }
             match page.into_iter().last() {
                 Some((last, _)) => after = Some(last),
-                None => return self.abort_abandoned_uploads_in_ranges().await,
+                None => return result.and(self.abort_abandoned_uploads_in_ranges().await),
             }
         }
-        Ok(())
+        result
     }
 
     /// Releases a name whose bucket is gone.
@@ -418,15 +420,17 @@ impl MetadataClient {
 
     /// Aborts the abandoned uploads in the other key ranges that this node leads. Their home may be in another group.
     async fn abort_abandoned_uploads_in_ranges(&self) -> Result<()> {
+        let mut result = Ok(());
         for (user, home, map) in self.read_for_job(None, bucket_range::query::maps).await? {
             for range in map.ids() {
                 let owner = user.key_of(range);
                 if range != home && self.leads(owner) {
-                    self.abort_abandoned_replica_uploads(owner, range, REPLICA_UPLOAD_RETENTION).await?;
+                    result =
+                        result.and(self.abort_abandoned_replica_uploads(owner, range, REPLICA_UPLOAD_RETENTION).await);
                 }
             }
         }
-        Ok(())
+        result
     }
 }
 

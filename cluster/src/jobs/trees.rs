@@ -92,13 +92,15 @@ struct Tree<'a> {
 }
 
 impl MetadataClient {
-    /// Does one pass over all trees whose group this node leads.
+    /// Does one pass over all trees whose group this node leads. A tree that fails does not end the pass, which returns
+    /// the first error.
     pub(crate) async fn apply_retention_to_trees(
         &self,
         retention: TreeRetention,
         stop: &CancellationToken,
     ) -> Result<()> {
         let mut after: Option<String> = None;
+        let mut result = Ok(());
         while !stop.is_cancelled() {
             let from = after.take();
             let page =
@@ -107,15 +109,15 @@ impl MetadataClient {
                 let is_led_locally =
                     name.ends_with(DRIVE_SUFFIX) && !record.pending && self.leads(record.owner.owner_key());
                 if is_led_locally && !stop.is_cancelled() {
-                    self.apply_retention_to_tree(name, record.owner, retention).await?;
+                    result = result.and(self.apply_retention_to_tree(name, record.owner, retention).await);
                 }
             }
             match page.into_iter().last() {
                 Some((last, _)) => after = Some(last),
-                None => return Ok(()),
+                None => break,
             }
         }
-        Ok(())
+        result
     }
 
     async fn apply_retention_to_tree(&self, name: &str, user: UserId, retention: TreeRetention) -> Result<()> {

@@ -9,10 +9,11 @@ use crate::id::{RequestId, UserId};
 use crate::metadata::acl::Acl;
 use crate::metadata::bucket::{BucketNameRecord, BucketRecord, InitialSettings, Ownership, query};
 use crate::metadata::command::{Change, Command};
+use crate::metadata::key::OwnerSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
-use crate::testing::{TestEngine, create_user, initialize};
+use crate::testing::{TestEngine, create_user, initialize, write_unreadable_row};
 use crate::{Cluster, ClusterOptions};
 
 const NAME: &str = "pictures";
@@ -112,6 +113,20 @@ async fn an_interrupted_creation_is_completed() {
         assert!(has_bucket(&cluster).await, "{done_in_group}");
         cluster.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_that_fails_does_not_keep_the_janitor_from_later_buckets() {
+    let engine = TestEngine::new();
+    let cluster = cluster(&engine).await;
+    let metadata = cluster.metadata();
+    let Outcome::UserCreated { user } = create_user(&cluster, "anna").await else { panic!("no user") };
+    metadata.create_bucket(user, "early".to_owned(), String::new()).await.expect("answers");
+    write_unreadable_row(&cluster, &OwnerSpace(user.owner_key()).bucket_name("early"));
+    reserve(&cluster, false).await;
+    assert!(metadata.finish_all_interrupted(JanitorPass::AtStart, &CancellationToken::new()).await.is_err());
+    assert!(name_record(&cluster).await.is_some_and(|record| !record.pending));
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

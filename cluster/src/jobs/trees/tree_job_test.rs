@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::id::{BucketId, EntryId, UploadId, UserId};
 use crate::jobs::trees::{Tree, TreeRetention, idle_uploads};
 use crate::metadata::command::Change;
-use crate::metadata::key::{BucketSpace, TreeSpace};
+use crate::metadata::key::{BucketSpace, OwnerSpace, TreeSpace};
 use crate::metadata::object::command::NewContent;
 use crate::metadata::object::lock::ObjectLock;
 use crate::metadata::object::{ETag, ObjectHeaders, VersionOptions};
@@ -23,7 +23,7 @@ use crate::metadata::tree::{self, Author, EntryName, SessionKind, TreePath};
 use crate::metadata::upload::NewPart;
 use crate::metadata::upload::query::{ListUploads, parts};
 use crate::metadata::view::MetadataView;
-use crate::testing::{TestEngine, initialize, start};
+use crate::testing::{TestEngine, create_user, initialize, start, write_unreadable_row};
 
 fn path(text: &str) -> TreePath {
     text.split('/').map(|name| EntryName { name: name.to_owned(), key: name.to_owned() }).collect()
@@ -210,4 +210,21 @@ async fn an_old_revision_is_removed_when_it_was_replaced_long_ago() {
         much_later.thin_revisions(Some(Duration::from_secs(1))).await.expect("thins");
         assert_eq!(letters().await, left);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drive_that_fails_does_not_keep_the_job_from_later_drives() {
+    let engine = TestEngine::new();
+    let cluster = start(&engine).await;
+    initialize(&cluster).await;
+    let metadata = cluster.metadata();
+    let Outcome::UserCreated { user } = create_user(&cluster, "anna").await else { panic!("no user") };
+    metadata.create_bucket(user, "anna--drive".to_owned(), String::new()).await.expect("answers");
+    write_unreadable_row(&cluster, &OwnerSpace(user.owner_key()).bucket_name("anna--drive"));
+    let created = metadata.create_bucket(UserId::ROOT, "root--drive".to_owned(), String::new()).await;
+    let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
+    session(&cluster, bucket, 1, 1).await;
+
+    assert!(metadata.apply_retention_to_trees(TreeRetention::default(), &CancellationToken::new()).await.is_err());
+    assert_eq!(remaining_counts(&cluster, bucket).await, (0, 0, 0));
 }
