@@ -7,6 +7,7 @@ mod all;
 mod commit;
 mod courier;
 mod detour;
+mod each;
 mod given_up;
 mod items;
 mod leftovers;

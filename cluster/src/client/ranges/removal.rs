@@ -2,13 +2,13 @@
 //!
 //! Invariant: no range serves a request once the home is gone, and the map outlasts all ranges.
 
+use futures::TryFutureExt;
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::client::MetadataClient;
 use crate::client::proposer::Attempts;
 use crate::client::ranges::moves::IfFull;
-use crate::client::ranges::{RANGES_AT_ONCE, busy_error, unexpected};
+use crate::client::ranges::{busy_error, unexpected};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::BucketId;
 use crate::metadata::bucket;
@@ -145,9 +145,8 @@ impl MetadataClient {
     /// Drops the other ranges of a bucket whose home is gone, and then its map.
     pub(crate) async fn remove_ranges(&self, home: BucketSpace) -> Result<()> {
         let Some(map) = self.range_map(home).await? else { return Ok(()) };
-        let others = map.ids().into_iter().filter(|id| *id != home.bucket);
-        let drops: Vec<_> = others.map(|bucket| self.drop_range(home, bucket)).collect();
-        stream::iter(drops).buffer_unordered(RANGES_AT_ONCE).try_collect::<()>().await?;
+        let others = map.ids().into_iter().filter(|id| *id != home.bucket).map(|id| home.sibling(id)).collect();
+        self.change_each_range(others, |range| self.drop_range(home, range.bucket).map_ok(|()| Outcome::Done)).await?;
         self.change_map(home, MapChange::RemoveMap { epoch: map.epoch }).await.map(drop)
     }
 

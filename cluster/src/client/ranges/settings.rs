@@ -4,16 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-
-use crate::client::ranges::{RANGES_AT_ONCE, unexpected};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::bucket;
 use crate::metadata::bucket_range::{RangeChange, SettingsCopy};
 use crate::metadata::key::BucketSpace;
-use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 
 impl MetadataClient {
@@ -47,30 +42,12 @@ impl MetadataClient {
         self.commit_range(home.owner, RangeChange::ConfirmSettings { home: home.bucket, version }).await.map(drop)
     }
 
-    /// A range that fails does not keep the settings from the others, where they may close a public bucket. A failure may
-    /// take seconds, so the further ranges of its group are skipped.
+    /// A range that fails does not keep the settings from the others, where they may close a public bucket.
     async fn send_settings(&self, ranges: Vec<BucketSpace>, settings: &SettingsCopy) -> Result<()> {
-        let mut waiting = ranges.into_iter();
-        let mut running = FuturesUnordered::new();
-        let mut failed_groups = BTreeSet::new();
-        let mut result = Ok(());
-        loop {
-            if running.len() < RANGES_AT_ONCE
-                && let Some(range) = waiting.find(|range| !failed_groups.contains(&self.group_of(range.owner)))
-            {
-                let adopt = RangeChange::AdoptSettings { bucket: range.bucket, settings: settings.clone() };
-                running.push(async move { (range, self.commit_range(range.owner, adopt).await) });
-                continue;
-            }
-            match running.next().await {
-                None => return result,
-                Some((_, Ok(Outcome::Done))) => {}
-                Some((_, Ok(refused))) => result = result.and(Err(unexpected(&refused))),
-                Some((range, Err(error))) => {
-                    failed_groups.insert(self.group_of(range.owner));
-                    result = result.and(Err(error));
-                }
-            }
-        }
+        self.change_each_range(ranges, |range| {
+            let adopt = RangeChange::AdoptSettings { bucket: range.bucket, settings: settings.clone() };
+            self.commit_range(range.owner, adopt)
+        })
+        .await
     }
 }

@@ -223,6 +223,27 @@ async fn settings_reach_all_other_ranges_although_the_first_has_no_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_last_range_of_a_dropped_bucket_is_removed_although_many_before_it_have_no_majority() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    let last = bucket.split("30").await;
+    let first_lost = bucket.split("29").await;
+    for number in (10..29).rev() {
+        bucket.split(&number.to_string()).await;
+    }
+    let lost_group = split_group(&nodes, first_lost.owner).await;
+    let metadata = bucket.cluster.metadata();
+    strand_on_drained_disks(&mut nodes, lost_group).await;
+
+    assert!(metadata.remove_ranges(home).await.is_err());
+    assert!(metadata.bucket_record(last).await.unwrap().is_none());
+    drop((bucket, metadata));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_has_left_its_drained_disks_unrecorded_is_not_given_up() {
     let nodes = three_nodes().await;
     nodes.wait_for_three_holders().await;
