@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::placement::Placement;
 use crate::id::{GroupId, HostId, NodeId};
+use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{GroupRecord, limit_factor};
 
 /// The most groups that move at the same time in a small cluster, and the most moves in which one host of any cluster
@@ -29,6 +30,11 @@ pub fn next_targets<'a>(
     let moving = placement.groups.values().filter(|record| !record.is_settled());
     let mut moves: BTreeMap<GroupId, BTreeSet<HostId>> =
         moving.map(|record| (record.group, hosts_of(record, &record.target))).collect();
+    let is_stalled = |record: &GroupRecord| {
+        record.voters.iter().filter(|voter| !down.contains(voter)).count() < majority(record.voters.len())
+    };
+    let stalled: BTreeSet<GroupId> =
+        placement.groups.values().filter(|record| is_stalled(record)).map(|record| record.group).collect();
     let mut next = Vec::new();
     for (group, target) in planned {
         let Some(record) = placement.groups.get(group).filter(|record| record.target != *target) else { continue };
@@ -38,8 +44,10 @@ pub fn next_targets<'a>(
             continue;
         }
         let hosts = hosts_of(record, target);
-        let is_at_limit = |host: &HostId| moves.values().filter(|others| others.contains(host)).count() >= MOVES_MAX;
-        if record.is_settled() && (moves.len() >= cluster_moves_max || hosts.iter().any(is_at_limit)) {
+        // The move of a group without a majority may never end, so it holds up only other such groups.
+        let counted = || moves.iter().filter(|(other, _)| stalled.contains(group) || !stalled.contains(other));
+        let is_at_limit = |host: &HostId| counted().filter(|(_, others)| others.contains(host)).count() >= MOVES_MAX;
+        if record.is_settled() && (counted().count() >= cluster_moves_max || hosts.iter().any(is_at_limit)) {
             continue;
         }
         moves.insert(*group, hosts);
@@ -127,6 +135,20 @@ mod tests {
         let mut cluster = Cluster::leaving_node_1();
         cluster.down.insert(NodeId(1));
         assert_eq!(cluster.round().len(), 20);
+    }
+
+    #[test]
+    fn moves_without_a_majority_do_not_hold_up_the_repair_of_other_groups() {
+        let mut cluster = Cluster::new(8);
+        cluster.down = [1, 2].map(NodeId).into();
+        for _ in 0..5 {
+            cluster.plan([1, 2, 3], [2, 3, 4]);
+        }
+        assert_eq!(cluster.round(), [1, 2, 3, 4]);
+        for _ in 0..5 {
+            cluster.plan([1, 3, 5], [3, 4, 5]);
+        }
+        assert_eq!(cluster.round(), [6, 7, 8, 9]);
     }
 
     #[test]
