@@ -323,6 +323,12 @@ impl MetadataClient {
         self.inner.proposer.reaches_owner(owner)
     }
 
+    /// Returns whether a group with a majority is being moved. The move of any other group may never end.
+    pub(crate) fn has_advancing_moves(&self, placement: &placement::Placement) -> bool {
+        let mut moving = placement.groups.values().filter(|record| !record.is_settled());
+        moving.any(|record| self.inner.proposer.reaches_majority(record.group))
+    }
+
     pub(crate) fn reaches_all_voters(&self, owner: OwnerKey) -> bool {
         let placement = self.inner.proposer.placement();
         placement.voters(placement.group_of(owner)).iter().all(|voter| self.inner.reader.is_up(*voter))

@@ -254,6 +254,7 @@ impl Placement {
     }
 
     /// Returns whether any group is being moved.
+    #[cfg(test)]
     pub fn has_moves(&self) -> bool {
         self.groups.values().any(|record| !record.is_settled())
     }

@@ -60,6 +60,10 @@ impl Proposer {
         self.routing.reaches_majority(self.routing.placement.group_of(owner))
     }
 
+    pub fn reaches_majority(&self, group: GroupId) -> bool {
+        self.routing.reaches_majority(group)
+    }
+
     pub fn reaches_any_voter(&self, group: GroupId) -> bool {
         self.routing.reaches_any_voter(group)
     }

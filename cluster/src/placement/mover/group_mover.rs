@@ -194,7 +194,9 @@ impl GroupMover {
     /// records, so it need not know who leads the other groups. If the planned node is down, the current leader
     /// continues.
     async fn spread_leaders(&mut self, placement: &Arc<Placement>) -> Result<()> {
-        if !self.parts.groups.all().iter().any(|group| group.is_leader()) || placement.has_moves() {
+        if !self.parts.groups.all().iter().any(|group| group.is_leader())
+            || self.parts.metadata.has_advancing_moves(placement)
+        {
             return Ok(());
         }
         let planned = match &self.leaders {

@@ -104,7 +104,7 @@ impl RangePlacer {
             // A split leaves the new group at step 1. While other groups move, it may have to wait for its turn.
             let is_planned = record.step > 1
                 || record.voters.len() >= active_nodes(&placement)
-                || (started_at.elapsed() >= PLAN_WAIT && !placement.has_moves());
+                || (started_at.elapsed() >= PLAN_WAIT && !self.parts.metadata.has_advancing_moves(&placement));
             if is_planned && record.is_settled() {
                 return;
             }

@@ -1,5 +1,7 @@
-//! What goes on while all disks of one group are lost and drained: reconciliations, the lists of buckets and of losses, and
-//! the settings of other ranges.
+//! What goes on while all disks of one group are lost and drained: reconciliations, the lists of buckets and of losses, the
+//! settings and the removal of other ranges, and the spreading of leaders.
+
+use std::time::Duration;
 
 use super::{ALL, FIRST, NAME, Nodes, SMALL, TestBucket, assert_written, large, split_group, three_nodes};
 use crate::client::Route;
@@ -20,6 +22,7 @@ use crate::metadata::object::command::NewContent;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
+use crate::placement::planner;
 use crate::testing::{create_user, new_node, until};
 
 /// The voters of the lost group. They have no weight, so they hold nothing else. Only the first one ever runs.
@@ -283,5 +286,29 @@ async fn a_creation_that_has_reserved_its_name_does_not_claim_to_have_failed() {
     let reserved = metadata.read(Route::System, |view| query::bucket_name(view, "later")).await.unwrap().unwrap();
     assert_eq!(reserved.settings.map(|settings| settings.ownership), Some(Ownership::BucketOwnerEnforced));
     drop((bucket, metadata));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaders_are_spread_although_a_group_without_a_majority_is_moving() {
+    let mut nodes = three_nodes().await;
+    nodes.wait_for_three_holders().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let lost_group = split_group(&nodes, bucket.split("m").await.owner).await;
+    strand_on_drained_disks(&mut nodes, lost_group).await;
+    nodes.stop(LOST_DISKS[0]).await;
+    let is_moving = |node: &NodeId| nodes.on(*node).placement().has_moves();
+    nodes.wait("the lost group should leave its disks", || ALL.iter().all(is_moving)).await;
+
+    let group = bucket.cluster.placement().group_of(bucket.home.owner);
+    let planned = planner::planned_leaders(&bucket.cluster.placement())[&group];
+    until("another node leads", async || {
+        let led = nodes.on(planned).groups().find(group).unwrap();
+        let _ = led.transfer_leader(NodeId(planned.0 % 3 + 1), Duration::from_secs(2)).await;
+        nodes.leader_of(group).is_some_and(|leader| leader != planned)
+    })
+    .await;
+    nodes.wait("the planned node leads again", || nodes.leader_of(group) == Some(planned)).await;
+    drop(bucket);
     nodes.stop_all().await;
 }
