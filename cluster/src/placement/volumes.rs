@@ -32,7 +32,7 @@ use crate::placement::planner::NodeView;
 use crate::placement::tolerance::{MIRROR_HOSTS, full_copies, spans_hosts, volume_hosts};
 use crate::placement::volumes::domains::Disks;
 
-pub use balance::balance;
+pub use balance::{balance, volumes_to_measure};
 pub use capacity::{Capacity, capacity};
 pub use recoding::{Sizes, advance_recodings, begin_recodings};
 pub use tiers::{new_tier_volumes, tier_code};

@@ -31,7 +31,7 @@ use crate::placement::planner::{NodeState, NodeView, member_hosts};
 use crate::placement::tolerance::{self, MIRROR_HOSTS, failures_to_keep, spans_hosts, volume_hosts};
 use crate::placement::volumes::{
     DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, new_tier_volumes,
-    steps,
+    steps, volumes_to_measure,
 };
 use crate::placement::{LoadReporter, NodeComponents};
 
@@ -177,12 +177,13 @@ impl VolumeRebalancer {
             self.commit(SystemChange::ChangeTier(change)).await?;
         }
         if steps.is_empty()
-            && let Some(sizes) = self.sizes.fetch(&volumes).await
+            && let measured = volumes_to_measure(&input.disks, &volumes)
+            && let Some(sizes) = self.sizes.fetch(&measured).await
         {
             // Volumes of a code are created before others are recoded to it, so without shards there is nothing to do.
             let has_shards = volumes.iter().any(|volume| volume.data_shards > 0);
             let large =
-                if has_safety_level && has_shards { self.sizes.fetch_for_large_blobs(&volumes).await } else { None };
+                if has_safety_level && has_shards { self.sizes.fetch_for_large_blobs(&measured).await } else { None };
             (steps, recodings) = input.plan_by_size(recodings, sizes, large).await?;
             if !steps.is_empty() {
                 tracing::info!(volumes = steps.len(), "volumes move to emptier disks");

@@ -112,6 +112,12 @@ impl Fill {
     }
 }
 
+/// Returns the volumes whose sizes a plan waits for. No disk can tell the size of the others, which may be lost for good.
+pub fn volumes_to_measure(disks: &[DiskView], volumes: &[VolumeRecord]) -> Vec<VolumeRecord> {
+    let up: BTreeSet<NodeId> = disks.iter().filter(|disk| disk.node.up).map(|disk| disk.node.node).collect();
+    volumes.iter().filter(|volume| volume.holders.iter().any(|holder| up.contains(holder))).cloned().collect()
+}
+
 /// Returns the next moves for balance, of volumes that are otherwise in place. `sizes` has the bytes of each volume on
 /// one disk.
 pub fn balance(
@@ -121,8 +127,9 @@ pub fn balance(
     sizes: &BTreeMap<VolumeId, u64>,
 ) -> Vec<VolumeStep> {
     let present = Disks::new(disks, goal, volumes, |disk| !disk.is_away);
-    let mut busy: BTreeSet<NodeId> =
-        volumes.iter().filter(|volume| !volume.is_settled()).flat_map(VolumeRecord::nodes).collect();
+    // The move of a volume that cannot be read may never end.
+    let moving = volumes.iter().filter(|volume| !volume.is_settled() && present.is_readable(volume));
+    let mut busy: BTreeSet<NodeId> = moving.flat_map(VolumeRecord::nodes).collect();
     let mut fills = present.fills(volumes, sizes);
     fills.sort_by_key(|fill| (fill.fraction(), fill.node));
     if let Some(step) = present.move_to_own_kind(volumes, sizes, &fills, &busy) {

@@ -203,6 +203,11 @@ impl<'a> Disks<'a> {
         self.known.get(&node).is_some_and(|disk| disk.node.up)
     }
 
+    /// Returns whether enough holders are up to copy or rebuild the volume.
+    pub fn is_readable(&self, volume: &VolumeRecord) -> bool {
+        volume.holders.iter().filter(|node| self.is_up(**node)).count() >= usize::from(volume.data_shards.max(1))
+    }
+
     pub fn is_present(&self, node: NodeId) -> bool {
         self.known.get(&node).is_some_and(|disk| disk.node.up && !disk.is_away)
     }

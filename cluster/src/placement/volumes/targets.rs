@@ -23,8 +23,7 @@ const LARGE_SHARD_DIVISOR: u64 = 8;
 impl Disks<'_> {
     /// Returns the target that a volume should have, or `None` if it keeps its target.
     pub(super) fn new_target(&mut self, volume: &VolumeRecord) -> Option<Vec<NodeId>> {
-        let up = volume.holders.iter().filter(|node| self.is_up(**node)).count();
-        if up < usize::from(volume.data_shards.max(1)) {
+        if !self.is_readable(volume) {
             // Nothing could be copied, and the nodes may return.
             None
         } else if volume.data_shards == 0 {

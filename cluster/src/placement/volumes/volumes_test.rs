@@ -12,7 +12,7 @@ mod tiers;
 
 use onggi_types::layout::Code;
 
-use super::{DiskView, VolumeGoal, VolumeStep, balance, home_host, steps, takes_new_blobs};
+use super::{DiskView, VolumeGoal, VolumeStep, balance, home_host, steps, takes_new_blobs, volumes_to_measure};
 use crate::client::placement::Placement;
 use crate::data::DiskSpace;
 use crate::id::{HostId, NodeId, VolumeId};

@@ -120,3 +120,26 @@ fn only_whole_volumes_move_to_emptier_disks_that_are_there() {
         "it would have one copy less to read"
     );
 }
+
+#[test]
+fn a_volume_that_is_lost_during_its_move_does_not_hold_up_the_others() {
+    let mut machines = Machines { code: Code::Copies, ..Machines::new(&[4]) };
+    machines.settle();
+    let mut bytes = Bytes::new(&machines, |_| 10_000_000, vec![1_000_000_000; 7]);
+    for _ in 0..3 {
+        machines.add_disk(1);
+    }
+    for lost in [5, 6] {
+        machines.disk(lost).node.up = false;
+        machines.disk(lost).is_away = true;
+    }
+    let lost = &mut machines.volumes[0];
+    lost.holders = [5, 6].map(NodeId).to_vec();
+    lost.target = [6, 7].map(NodeId).to_vec();
+    bytes.sizes.remove(&lost.volume);
+    assert_eq!(volumes_to_measure(&machines.disks, &machines.volumes), machines.volumes[1..]);
+
+    let steps = bytes.steps(&machines);
+    let [VolumeStep::SetTarget { target, .. }, ..] = &steps[..] else { panic!("{steps:?}") };
+    assert!(target.contains(&NodeId(7)));
+}
