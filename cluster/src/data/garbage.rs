@@ -14,6 +14,7 @@ mod departed_volumes;
 mod moved;
 #[cfg(test)]
 mod nodes_test;
+mod notes;
 mod queue;
 pub(crate) mod references;
 #[cfg(test)]

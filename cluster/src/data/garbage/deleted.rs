@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
+use super::notes::NotesScan;
 use super::queue::{FIRST_CHECK_DELAY, Freed};
 use super::{Sweeper, TICK};
 use crate::data::read::readers::InUse;
@@ -19,8 +20,8 @@ use crate::id::{BlobId, NodeId};
 use crate::metadata::tier::TierId;
 
 /// The most blobs in one request to the other nodes, and the most batches in one tick.
-const BATCH_BLOBS: usize = 4096;
-const TICK_BATCHES_MAX: usize = 16;
+pub(super) const BATCH_BLOBS: usize = 4096;
+pub(super) const TICK_BATCHES_MAX: usize = 16;
 
 /// How long a node that does not answer is waited for. After this time, the reads of a node that is cut off have failed
 /// anyway.
@@ -33,16 +34,10 @@ const NOTIFY_RETRY_TIME: Duration = Duration::from_secs(300);
 /// How many nodes are checked in one tick for whether they went down. A later notice only keeps blobs for longer.
 const TICK_NODES_MAX: usize = 128;
 
-/// The position of the scan over the freed-blob notes in the metadata store.
-enum FreedNotesCursor {
-    Done,
-    After(Option<BlobId>),
-}
-
 impl Sweeper {
     /// Frees deleted blobs in a loop. Never returns.
     pub(super) async fn free_deleted(&self) {
-        let mut notes = FreedNotesCursor::Done;
+        let mut notes = NotesScan::default();
         for tick in 0.. {
             // Under steady overwrites, each second of waiting keeps a second of uploads on the disks.
             tokio::time::sleep(if self.parts.freed.has_new() { FIRST_CHECK_DELAY / 2 } else { TICK }).await;
@@ -52,37 +47,6 @@ impl Sweeper {
             }
             self.free_due().await;
         }
-    }
-
-    /// Queues the freed blobs that are only noted in the metadata store, after a restart or an overflow of the queue.
-    async fn queue_notes(&self, notes: &mut FreedNotesCursor) -> Result<()> {
-        let parts = &self.parts;
-        for _ in 0..TICK_BATCHES_MAX {
-            if matches!(notes, FreedNotesCursor::Done) && parts.freed.is_half_empty() && parts.freed.take_incomplete() {
-                *notes = FreedNotesCursor::After(None);
-            }
-            let (FreedNotesCursor::After(after), true) = (&*notes, parts.freed.is_half_empty()) else { break };
-            let page = parts.metadata.list_freed(*after, BATCH_BLOBS).await?;
-            let next = page.last().map_or(FreedNotesCursor::Done, |last| FreedNotesCursor::After(Some(*last)));
-            // A recovery without this disk may have undone a delete.
-            let mut unreferenced = BTreeSet::new();
-            for (group, blobs) in parts.references.by_group(page.iter().copied()) {
-                unreferenced.extend(parts.references.unreferenced(group, blobs).await?);
-            }
-            let (unreferenced, referenced): (Vec<BlobId>, Vec<BlobId>) =
-                page.into_iter().partition(|blob| unreferenced.contains(blob));
-            if !referenced.is_empty() {
-                parts.metadata.forget_freed(referenced).await?;
-            }
-            parts.freed.send(unreferenced);
-            *notes = next;
-        }
-        Ok(())
-    }
-
-    #[cfg(test)]
-    pub(in crate::data) async fn queue_all_notes(&self) -> Result<()> {
-        self.queue_notes(&mut FreedNotesCursor::After(None)).await
     }
 
     pub(in crate::data) async fn free_due(&self) {

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::data::disks::free_space::DiskSpaces;
+use crate::data::garbage::notes::NotesScan;
 use crate::data::garbage::references::BlobReferences;
 use crate::data::garbage::{FreedQueue, SweepOptions, Sweeper, SweeperParts};
 use crate::data::group_state::{GroupState, GroupStates};
@@ -84,16 +85,19 @@ impl GroupStates for States {
     }
 }
 
-fn only_on(node: NodeId) -> Arc<ReplicaMap> {
-    let set = ReplicaSet {
-        id: ReplicaSetId::Group(GroupId(1)),
+fn replica_set(group: GroupId, node: NodeId) -> ReplicaSet {
+    ReplicaSet {
+        id: ReplicaSetId::Group(group),
         holders: vec![node],
         target: vec![node],
         data_shards: 0,
         recoding: Default::default(),
         step: 0,
-    };
-    Arc::new(ReplicaMap::new(PartitionMap::even(1), [set], vec![node]))
+    }
+}
+
+fn only_on(node: NodeId) -> Arc<ReplicaMap> {
+    Arc::new(ReplicaMap::new(PartitionMap::even(1), [replica_set(GroupId(1), node)], vec![node]))
 }
 
 impl Bench {
@@ -312,7 +316,37 @@ async fn deletes_that_a_restart_left_only_in_the_store_are_freed() {
     [deleted, undone].into_iter().for_each(|blob| batch.note_freed(blob));
     metadata.apply(batch).expect("writes");
     bench.add_reference(undone);
-    bench.sweeper.queue_all_notes().await.expect("reads");
+    bench.sweeper.queue_notes(&mut NotesScan::default()).await.expect("reads");
     assert_eq!(bench.stored_after(2).await, [undone]);
+    assert_eq!(metadata.list_freed(None, 9).await.expect("reads"), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_notes_of_a_group_that_is_down_hold_up_no_others_and_are_read_again() {
+    let directory = TestEngine::new();
+    let bench = Bench::new(&directory).await;
+    let with_second_group_on = |node: NodeId| {
+        let sets = [replica_set(GroupId(1), NodeId(1)), replica_set(GroupId(2), node)];
+        bench.replicas.send_replace(Arc::new(ReplicaMap::new(PartitionMap::even(2), sets, vec![NodeId(1)])));
+    };
+    with_second_group_on(NodeId(2));
+    let deleted = bench.store(1).await;
+    let in_second_group = BlobId::new(OwnerKey(u64::MAX), bench.clock.unix_ms(), 2);
+    let metadata = bench.engine.metadata_store();
+    let mut batch = metadata.batch();
+    [deleted, in_second_group].into_iter().for_each(|blob| batch.note_freed(blob));
+    metadata.apply(batch).expect("writes");
+    let mut scan = NotesScan::default();
+    for _ in 0..2 {
+        bench.sweeper.queue_notes(&mut scan).await.expect("reads");
+        assert_eq!(bench.freed.len(), 1);
+        bench.clock.advance(Duration::from_secs(1));
+    }
+    assert_eq!(bench.stored_after(2).await, []);
+    assert_eq!(metadata.list_freed(None, 9).await.expect("reads"), [in_second_group]);
+
+    with_second_group_on(NodeId(1));
+    bench.sweeper.queue_notes(&mut scan).await.expect("reads");
+    bench.stored_after(2).await;
     assert_eq!(metadata.list_freed(None, 9).await.expect("reads"), []);
 }
