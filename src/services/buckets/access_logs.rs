@@ -5,6 +5,7 @@
 //! Invariants: no request waits for a log, and the delivery of a log is not logged. Buffered records are lost if the
 //! process dies.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,6 +33,8 @@ use crate::objects::{ObjectService, PutOptions};
 const OBJECT_BYTES_MAX: usize = 4 << 20;
 /// The limit for all buffered records. Further records are dropped.
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
+/// The limit for all batches whose delivery has failed, so that other buckets have space for their records.
+const RETRIED_BYTES_MAX: usize = 24 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time for the final delivery at shutdown, in case a group has no leader.
 const LAST_DELIVERY_MAX: Duration = Duration::from_secs(5);
@@ -70,6 +73,51 @@ struct LogBuffer {
 struct Batch {
     since: Instant,
     records: Vec<u8>,
+    has_failed: bool,
+}
+
+impl LogBuffer {
+    fn batch(&mut self, bucket: Arc<LoggedBucket>, day: Option<u64>) -> &mut Batch {
+        let new = || Batch { since: Instant::now(), records: Vec::new(), has_failed: false };
+        self.batches.entry((bucket, day)).or_insert_with(new)
+    }
+
+    fn add(&mut self, bucket: &Arc<LoggedBucket>, day: Option<u64>, record: &str) {
+        if self.bytes + record.len() > BUFFERED_BYTES_MAX {
+            self.dropped += 1;
+            return;
+        }
+        self.bytes += record.len();
+        self.batch(bucket.clone(), day).records.extend_from_slice(record.as_bytes());
+    }
+
+    /// Puts records back, ahead of those that arrived in the meantime.
+    fn requeue(&mut self, bucket: Arc<LoggedBucket>, day: Option<u64>, records: &[u8]) {
+        let batch = self.batch(bucket, day);
+        batch.records.splice(0..0, records.iter().copied());
+        batch.has_failed = true;
+    }
+
+    /// Drops the newest records of the largest failed batches, down to `RETRIED_BYTES_MAX`.
+    fn trim_failed_batches(&mut self) {
+        let mut failed: Vec<&mut Batch> = self.batches.values_mut().filter(|batch| batch.has_failed).collect();
+        failed.sort_unstable_by_key(|batch| Reverse(batch.records.len()));
+        let mut excess =
+            failed.iter().map(|batch| batch.records.len()).sum::<usize>().saturating_sub(RETRIED_BYTES_MAX);
+        for batch in failed {
+            if excess == 0 {
+                break;
+            }
+            let allowed = &batch.records[..batch.records.len().saturating_sub(excess)];
+            let kept = allowed.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            let dropped = batch.records.split_off(kept);
+            batch.records.shrink_to_fit();
+            excess = excess.saturating_sub(dropped.len());
+            self.bytes -= dropped.len();
+            self.dropped += dropped.into_iter().filter(|byte| *byte == b'\n').count() as u64;
+        }
+        self.batches.retain(|_, batch| !batch.records.is_empty());
+    }
 }
 
 impl AccessLogService {
@@ -80,14 +128,7 @@ impl AccessLogService {
     /// Keeps a record until it is delivered. `record` ends with a line feed.
     pub fn add(&self, bucket: &Arc<LoggedBucket>, requested_ms: u64, record: &str) {
         let day = (bucket.target.keys == LogKeys::ByDayOfRequest).then_some(requested_ms / DAY_MS);
-        let mut buffer = self.buffer.lock();
-        if buffer.bytes + record.len() > BUFFERED_BYTES_MAX {
-            buffer.dropped += 1;
-            return;
-        }
-        buffer.bytes += record.len();
-        let new = || Batch { since: Instant::now(), records: Vec::new() };
-        buffer.batches.entry((bucket.clone(), day)).or_insert_with(new).records.extend_from_slice(record.as_bytes());
+        self.buffer.lock().add(bucket, day, record);
     }
 
     /// Delivers records once they are `delay` old, and the rest at shutdown. `region` is the region of buckets without
@@ -122,7 +163,7 @@ impl AccessLogService {
             match self.put(&bucket, region, day, records.clone()).await {
                 Err(error) if may_succeed_later(&error) => {
                     tracing::info!(bucket = bucket.name, %error, "access logs of a bucket are delivered later");
-                    self.requeue(bucket, day, &records);
+                    self.buffer.lock().requeue(bucket, day, &records);
                     continue;
                 }
                 Err(error) => {
@@ -133,13 +174,7 @@ impl AccessLogService {
             }
             self.buffer.lock().bytes -= records.len();
         }
-    }
-
-    /// Puts records back into the buffer, ahead of those that arrived in the meantime.
-    fn requeue(&self, bucket: Arc<LoggedBucket>, day: Option<u64>, records: &[u8]) {
-        let mut buffer = self.buffer.lock();
-        let new = || Batch { since: Instant::now(), records: Vec::new() };
-        buffer.batches.entry((bucket, day)).or_insert_with(new).records.splice(0..0, records.iter().copied());
+        self.buffer.lock().trim_failed_batches();
     }
 
     async fn put(&self, bucket: &LoggedBucket, region: &str, day: Option<u64>, records: Bytes) -> Result<()> {
@@ -184,6 +219,29 @@ fn may_succeed_later(error: &Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bucket_whose_logs_fail_leaves_space_for_the_others() {
+        let [stuck, retried, healthy] = ["stuck", "retried", "healthy"].map(|name| {
+            let target = LogTarget { bucket: "logs".to_owned(), prefix: String::new(), keys: LogKeys::Simple };
+            Arc::new(LoggedBucket { owner: UserId(2), name: name.to_owned(), location: String::new(), target })
+        });
+        let record = format!("{}\n", "r".repeat((1 << 20) - 1));
+        let mut buffer = LogBuffer::default();
+        for bucket in [&stuck; 31].into_iter().chain([&retried]) {
+            buffer.add(bucket, None, &record);
+        }
+        for ((bucket, day), batch) in std::mem::take(&mut buffer.batches) {
+            buffer.requeue(bucket, day, &batch.records);
+        }
+        buffer.trim_failed_batches();
+        buffer.add(&healthy, None, "short\n");
+        buffer.trim_failed_batches();
+
+        let bytes = [stuck, retried, healthy].map(|bucket| buffer.batches[&(bucket, None)].records.len());
+        assert_eq!(bytes, [23 << 20, 1 << 20, 6]);
+        assert_eq!((buffer.bytes, buffer.dropped), (bytes.iter().sum(), 8));
+    }
 
     #[test]
     fn keys_of_logs() {
