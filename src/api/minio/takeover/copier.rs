@@ -71,6 +71,13 @@ struct Walk {
     has_skipped: bool,
 }
 
+impl Walk {
+    fn record_failure(&mut self, error: &anyhow::Error) {
+        self.has_untried = true;
+        self.obstacle = Some(format!("the copy is tried again, because it has failed: {error:#}"));
+    }
+}
+
 /// Which keys this host copies.
 pub(super) struct Share {
     pub own_index: usize,
@@ -311,10 +318,7 @@ impl Copier<'_> {
 
     async fn walk(&self, tries_left_out: bool) -> Result<Walk> {
         let services = (self.node.services)().context("no disk is in use")?;
-        let mut buckets = Vec::new();
-        for user in services.identity.users().await? {
-            buckets.extend(services.buckets.names(&Principal::new(user, CredentialCheck::none())).await?);
-        }
+        let users = services.identity.users().await?;
         let share = self.share().await?;
         let mut walk = Walk {
             services,
@@ -326,6 +330,14 @@ impl Copier<'_> {
             has_untried: false,
             has_skipped: false,
         };
+        let mut buckets = Vec::new();
+        for user in users {
+            // A user whose group does not answer must not hold up the others.
+            match walk.services.buckets.names(&Principal::new(user, CredentialCheck::none())).await {
+                Ok(names) => buckets.extend(names),
+                Err(error) => walk.record_failure(&error.into()),
+            }
+        }
         self.walk_buckets(&mut walk, &buckets).await;
         // A tier may be slow or down, so its bodies come last.
         if walk.services.external.has_remote_classes() {
@@ -340,8 +352,7 @@ impl Copier<'_> {
         for bucket in buckets {
             // A bucket whose group does not answer must not hold up the others.
             if let Err(error) = self.walk_bucket(walk, bucket).await {
-                walk.has_untried = true;
-                walk.obstacle = Some(format!("the copy is tried again, because it has failed: {error:#}"));
+                walk.record_failure(&error);
             }
         }
     }
