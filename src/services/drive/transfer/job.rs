@@ -1,7 +1,9 @@
-//! The job that runs transfers on the leader of the system group (docs/internals/transfer.md). It orders the steps,
-//! decides which transfers run concurrently, and which errors end a transfer.
+//! The job that runs transfers on the leader of the system group (docs/internals/transfer.md). It orders the steps, and
+//! decides which errors end a transfer. `schedule` decides which transfers run concurrently.
 //!
 //! Invariant: an attempt claims the copy before it decides anything, so that no earlier attempt can still link it.
+
+mod schedule;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::drive::actor::RenameReason;
+use crate::drive::transfer::job::schedule::{Schedule, Wanted};
 use crate::drive::transfer::mirror::{Mirror, Revisions};
 use crate::drive::transfer::side::TransferSide;
 use crate::drive::transfer::{DONE_RETENTION_MS, RETENTION_MS, TransferService, bytes_with_history};
@@ -28,20 +31,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a running attempt renews its claim on the copy. This is far below the time after which the tree job drops
 /// an idle copy.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
-/// The most transfers that copy concurrently, each from a different drive.
-const CONCURRENT_TRANSFERS_MAX: usize = 4;
-/// The number of failed attempts after which a transfer is given up. The pause between attempts grows up to
-/// `PAUSE_MAX`.
+/// The number of failed attempts after which a transfer is given up.
 const FAILURES_MAX: u32 = 100;
-const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The source is sealed after a pass that took less than this, or after `PASSES_MAX`.
 const QUICK_PASS: Duration = Duration::from_secs(1);
 const PASSES_MAX: u32 = 10;
 /// How long errors are retried while the source is sealed. The seal also keeps links and members from being revoked.
 const SEALED_RETRY_TIME: Duration = Duration::from_secs(15);
 
-/// The task of each running transfer, with the owner of its source.
-type Tasks = HashMap<u64, (UserId, AbortOnDropHandle<()>)>;
+/// The task of each transfer that is being attempted.
+type Tasks = HashMap<u64, AbortOnDropHandle<bool>>;
 
 /// What has become of the copy that an earlier attempt began.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,56 +66,55 @@ fn end_for_error(error: &Error) -> Option<TransferEnd> {
 
 impl TransferService {
     pub async fn run(self, stop: CancellationToken) {
+        let mut schedule = Schedule::default();
         let mut tasks = Tasks::new();
         while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
             if !self.drive.metadata.leads_system() {
+                schedule = Schedule::default();
                 tasks.clear();
-            } else if let Some(Err(error)) = stop.run_until_cancelled(self.poll_transfers(&mut tasks)).await {
+                continue;
+            }
+            for (id, task) in tasks.extract_if(|_, task| task.is_finished()).collect::<Vec<_>>() {
+                let has_ended = task.await.unwrap_or(false);
+                schedule.record_result(id, has_ended, Instant::now());
+            }
+            if let Some(Err(error)) = stop.run_until_cancelled(self.poll_transfers(&mut schedule, &mut tasks)).await {
                 tracing::debug!(%error, "cannot look for transfers");
             }
         }
-        for (_, task) in tasks.into_values() {
+        for task in tasks.into_values() {
             task.abort();
             let _ = task.await;
         }
     }
 
-    async fn poll_transfers(&self, tasks: &mut Tasks) -> Result<()> {
-        tasks.retain(|_, (_, task)| !task.is_finished());
+    async fn poll_transfers(&self, schedule: &mut Schedule, tasks: &mut Tasks) -> Result<()> {
         let jobs = self.drive.metadata.read_system_local_copy(transfer::transfers).await?;
-        for job in jobs {
-            if !job.state.is_running() {
-                let is_done = job.state == TransferState::Ended(TransferEnd::Done);
-                let retention_ms = if is_done { DONE_RETENTION_MS } else { RETENTION_MS };
-                if job.changed_ms.saturating_add(retention_ms) <= self.drive.metadata.earliest_ms() {
-                    self.commit(TransferChange::Forget { id: job.id, step: job.step }).await?;
-                }
-                continue;
-            }
-            // A transfer that may have sealed its source never waits.
-            let may_start = !job.state.is_copying()
-                || tasks.len() < CONCURRENT_TRANSFERS_MAX && tasks.values().all(|(from, _)| *from != job.from);
-            if may_start {
-                let start = || {
-                    let work = count_panic("folder transfers", self.clone().run_transfer(job.id));
-                    (job.from, AbortOnDropHandle::new(tokio::spawn(work)))
-                };
-                tasks.entry(job.id).or_insert_with(start);
+        let running = jobs.iter().filter(|job| job.state.is_running());
+        let wanted = running.map(|job| Wanted { id: job.id, from: job.from, is_copying: job.state.is_copying() });
+        for (id, failures) in schedule.start_due(wanted.collect(), Instant::now()) {
+            let work = count_panic("folder transfers", self.clone().run_transfer(id, failures >= FAILURES_MAX));
+            tasks.insert(id, AbortOnDropHandle::new(tokio::spawn(work)));
+        }
+        for job in jobs.iter().filter(|job| !job.state.is_running()) {
+            let is_done = job.state == TransferState::Ended(TransferEnd::Done);
+            let retention_ms = if is_done { DONE_RETENTION_MS } else { RETENTION_MS };
+            if job.changed_ms.saturating_add(retention_ms) <= self.drive.metadata.earliest_ms() {
+                self.commit(TransferChange::Forget { id: job.id, step: job.step }).await?;
             }
         }
         Ok(())
     }
 
-    async fn run_transfer(self, id: u64) {
-        let mut failures = 0;
+    /// Makes attempts until one fails. Returns whether the transfer has ended.
+    async fn run_transfer(self, id: u64, is_last: bool) -> bool {
         loop {
-            match Box::pin(self.attempt(id, failures >= FAILURES_MAX)).await {
+            match Box::pin(self.attempt(id, is_last)).await {
                 Ok(true) => {}
-                Ok(false) => return,
+                Ok(false) => return true,
                 Err(error) => {
                     tracing::warn!(%error, transfer = id, "an attempt at a transfer has failed; it is repeated");
-                    failures += 1;
-                    sleep(PAUSE_MAX.min(POLL_INTERVAL * failures)).await;
+                    return false;
                 }
             }
         }
