@@ -339,6 +339,15 @@ async fn disabling_and_deleting_users_is_mirrored_and_no_local_user_is_taken_ove
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_drive_that_has_never_changed_is_in_sync() {
+    let here = cluster("here");
+    let there = cluster("there");
+    assert!(DriveClient::for_user(&here, "ben").await.paths("/").await.is_empty());
+    replicated_owner(&here, &there).await;
+    until("the drive is in sync", async || here.admin_ok(&["region", "status"]).contains("drives: 1 in sync")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_status_names_a_clash_of_users_until_it_is_resolved() {
     let here = cluster("here");
     let there = cluster("there");

@@ -65,7 +65,8 @@ pub fn drive_in_regions(
         let last = known.iter().rfind(|(other, _)| other.starts_with(cluster));
         let (is_in_sync, problems) = match last {
             Some((other, record)) => status(view, space, other, record, seq)?,
-            None => (false, Vec::new()),
+            // A drive that has never changed is never reconciled.
+            None => (seq == 0, Vec::new()),
         };
         let remote_sequence = last.map_or(0, |(_, record)| record.there);
         Ok(DriveInRegion {
