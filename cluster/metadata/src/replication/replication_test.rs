@@ -1,6 +1,8 @@
 //! Tests buckets of several regions that replicate each other. Random writes in any region arrive in any order, late,
 //! and more than once. In the end, all buckets have the same versions in the same order.
 
+mod deleted_replicas;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_types::format::Record;
+use onggi_types::format::{Level, Record};
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
@@ -40,7 +40,11 @@ impl AbsentVersionRecord {
 impl BucketDraft<'_, '_> {
     pub(crate) fn absence(&self, version: VersionId) -> Result<Option<Absence>> {
         let record: Option<AbsentVersionRecord> = self.draft.get(&self.space.absent_version(version))?;
-        Ok(record.map(|record| record.why))
+        // Only a later record clears an expired one. Below level 4 it counts until then, as earlier releases apply it.
+        let is_forgotten = |record: &AbsentVersionRecord| {
+            self.draft.level >= Level(4) && record.why == Absence::Removed && record.is_expired(self.draft.earliest_ms)
+        };
+        Ok(record.filter(|record| !is_forgotten(record)).map(|record| record.why))
     }
 
     pub(crate) fn forget_absence(&mut self, version: VersionId) {
