@@ -47,7 +47,8 @@ fn print_advice(outbox: &Outbox) {
     }
     if outbox.resync.as_ref().is_some_and(|resync| resync.is_repair) {
         println!(
-            "\n{} → {}: the destination was deleted or rolled back, and is filled again. To give it up, delete the rule first",
+            "\n{} → {}: the destination was deleted or rolled back, and is filled again. To give it up, delete the rule first. \
+             If `onggi admin region verify` lists missing replicas afterwards, run `resync`",
             outbox.bucket,
             destination_label(outbox)
         );
