@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::domains::{Disks, Overlap};
 use super::{DiskView, VolumeGoal, VolumeStep};
-use crate::data::DiskSpace;
+use crate::data::{DiskSpace, FailureDomains, ReplicaSet};
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
 
@@ -127,8 +127,7 @@ pub fn balance(
     sizes: &BTreeMap<VolumeId, u64>,
 ) -> Vec<VolumeStep> {
     let present = Disks::new(disks, goal, volumes, |disk| !disk.is_away);
-    // The move of a volume that cannot be read may never end.
-    let moving = volumes.iter().filter(|volume| !volume.is_settled() && present.is_readable(volume));
+    let moving = volumes.iter().filter(|volume| !volume.is_settled() && present.can_end_move(volume));
     let mut busy: BTreeSet<NodeId> = moving.flat_map(VolumeRecord::nodes).collect();
     let mut fills = present.fills(volumes, sizes);
     fills.sort_by_key(|fill| (fill.fraction(), fill.node));
@@ -180,6 +179,13 @@ pub fn balance(
 }
 
 impl Disks<'_> {
+    /// A move waits, perhaps for ever, while an acknowledged blob may be only on holders that are gone (`volume_sync`).
+    fn can_end_move(&self, volume: &VolumeRecord) -> bool {
+        let gone = volume.holders.iter().filter(|node| !self.is_up(**node)).count();
+        let domains = || FailureDomains::new(self.goal.tolerance, &self.locations(&volume.holders));
+        gone == 0 || self.is_readable(volume) && gone < domains().preferred_write_quorum(&ReplicaSet::from(volume))
+    }
+
     /// Returns a move that brings a volume of a tier back to its kind of disks. `fills` has the emptiest disk first.
     fn move_to_own_kind(
         &self,

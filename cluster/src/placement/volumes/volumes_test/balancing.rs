@@ -143,3 +143,24 @@ fn a_volume_that_is_lost_during_its_move_does_not_hold_up_the_others() {
     let [VolumeStep::SetTarget { target, .. }, ..] = &steps[..] else { panic!("{steps:?}") };
     assert!(target.contains(&NodeId(7)));
 }
+
+#[test]
+fn a_move_that_waits_for_two_of_three_copies_does_not_hold_up_the_others() {
+    let mut machines = Machines { code: Code::Copies, ..Machines::new(&[1; 4]) };
+    machines.settle();
+    let bytes = Bytes::new(&machines, |_| 10_000_000, vec![1_000_000_000; 7]);
+    for _ in 0..3 {
+        machines.add_host(1);
+    }
+    machines.volumes[0].holders = [1, 5, 6].map(NodeId).to_vec();
+    machines.volumes[0].target = [1, 2, 7].map(NodeId).to_vec();
+    for (lost, is_balanced) in [(5, false), (6, true)] {
+        machines.disk(lost).node.up = false;
+        machines.disk(lost).is_away = true;
+        let steps = bytes.steps(&machines);
+        let fills_new_disk = steps
+            .iter()
+            .any(|step| matches!(step, VolumeStep::SetTarget { target, .. } if target.contains(&NodeId(7))));
+        assert_eq!(fills_new_disk, is_balanced, "{steps:?}");
+    }
+}
