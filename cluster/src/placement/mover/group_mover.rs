@@ -269,7 +269,8 @@ impl GroupMover {
     }
 
     async fn execute_step(&self, group: &Group, step: Step, record: &GroupRecord, placement: &Placement) -> Result<()> {
-        if step != Step::Nothing && !matches!(step, Step::Wait(_)) {
+        // Without a majority, the same step fails many times a second.
+        if step != Step::Nothing && !matches!(step, Step::Wait(_)) && group.majority_is_up() {
             tracing::info!(group = group.id().0, ?step, "moving a group");
         }
         if matches!(step, Step::AddLearner(_) | Step::Wait(_)) {
