@@ -1,8 +1,10 @@
 //! Tests the loss of more disks than the store tolerates: the operator learns what is lost, backs up the rest, and
 //! continues.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
@@ -61,6 +63,18 @@ fn has_alarm(status: &serde_json::Value) -> bool {
     status["alarms"].as_array().unwrap().iter().any(|alarm| alarm["name"] == "OnggiDataUnreadable")
 }
 
+/// A move that the stop interrupts can end after the loss, and make a lost volume readable again. The disks check their
+/// sizes every ten seconds, and the balancing may begin then.
+fn wait_for_end_of_balancing(node: &Node) {
+    let moved_at = Cell::new(Instant::now());
+    node.wait_until("no volume moves any more", &["status"], |status| {
+        if status["safety"]["volumes_moving"] != 0 {
+            moved_at.set(Instant::now());
+        }
+        moved_at.get().elapsed() > Duration::from_secs(12)
+    });
+}
+
 /// Recovers the groups on the first two disks.
 fn recover(directory: &TempDir, left: &[PathBuf]) {
     let disks = || left.iter().flat_map(|path| ["--data-dir", path.to_str().unwrap()]);
@@ -94,6 +108,7 @@ async fn lost_objects_are_listed_left_out_of_a_backup_and_abandoned() {
         ana.put(&format!("/photos/{number}.jpg"), "", &body(2)).await.ok();
     }
     assert_eq!(node.admin_ok(&["lost", "list"]).trim(), "Nothing is lost.");
+    wait_for_end_of_balancing(&node);
     assert!(node.terminate().success());
 
     let mut command = place.command();
