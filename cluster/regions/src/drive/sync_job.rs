@@ -81,6 +81,8 @@ struct ScheduledDrive {
     ended_at: Instant,
     backoff: Duration,
     is_running: bool,
+    /// Whether the last scan has found the drive. Otherwise it only stays until its run has ended.
+    is_listed: bool,
 }
 
 enum TaskResult {
@@ -280,6 +282,7 @@ impl ScheduledDrive {
             ended_at: now,
             backoff: PAUSE_MIN,
             is_running: false,
+            is_listed: true,
         }
     }
 
@@ -288,7 +291,7 @@ impl ScheduledDrive {
         let is_new = |now: Option<u64>, previous: u64| now.is_some_and(|now| now != previous);
         let is_behind = is_new(local_seq, self.last.here) || is_new(remote_seq, self.last.there) || self.last.has_more;
         let should_retry = !self.last.problems.is_empty() && self.retries_at <= now;
-        !self.is_running && self.backoff_until <= now && (is_behind || should_retry)
+        self.is_listed && !self.is_running && self.backoff_until <= now && (is_behind || should_retry)
     }
 
     fn end(&mut self, reconciled: Result<Reconciled>) {
@@ -350,8 +353,39 @@ fn update(scheduled: &mut HashMap<Key, ScheduledDrive>, found: Vec<FoundDrive>) 
             Some(known) => ScheduledDrive { found, ..known },
             None => ScheduledDrive::new(found),
         };
-        scheduled.insert(key, drive);
+        scheduled.insert(key, ScheduledDrive { is_listed: true, ..drive });
     }
     // The next scan may find such a drive again, and must not begin a second run beside the first.
-    scheduled.extend(before.into_iter().filter(|(_, drive)| drive.is_running));
+    for (key, drive) in before.into_iter().filter(|(_, drive)| drive.is_running) {
+        scheduled.insert(key, ScheduledDrive { is_listed: false, ..drive });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found() -> FoundDrive {
+        let name = "ana".to_owned();
+        let user = UserRecord { id: UserId(2), name, enabled: true, quota_bytes: None, created_ms: 0, admin: false };
+        let key = (user.id, "there".to_owned());
+        FoundDrive { key, user, cluster: [1; 16], local_seq: Some(1), remote_seq: Some(0) }
+    }
+
+    #[test]
+    fn a_drive_that_a_scan_misses_ends_its_run_and_begins_no_other() {
+        let key = found().key;
+        let mut scheduled = HashMap::new();
+        update(&mut scheduled, vec![found()]);
+        scheduled.get_mut(&key).unwrap().is_running = true;
+        update(&mut scheduled, Vec::new());
+        update(&mut scheduled, vec![found()]);
+        assert!(!scheduled[&key].is_due(Instant::now()), "the first run has not ended");
+
+        update(&mut scheduled, Vec::new());
+        scheduled.get_mut(&key).unwrap().end(Ok(Reconciled { has_more: true, ..Reconciled::default() }));
+        assert!(!scheduled[&key].is_due(Instant::now()), "another machine leads the drive");
+        update(&mut scheduled, vec![found()]);
+        assert!(scheduled[&key].is_due(Instant::now()));
+    }
 }
