@@ -96,6 +96,7 @@ impl LogBuffer {
         let batch = self.batch(bucket, day);
         batch.records.splice(0..0, records.iter().copied());
         batch.has_failed = true;
+        self.trim_failed_batches();
     }
 
     /// Drops the newest records of the largest failed batches, down to `RETRIED_BYTES_MAX`.
@@ -174,6 +175,7 @@ impl AccessLogService {
             }
             self.buffer.lock().bytes -= records.len();
         }
+        // A failed batch also grows while it waits for its next attempt.
         self.buffer.lock().trim_failed_batches();
     }
 
@@ -234,7 +236,7 @@ mod tests {
         for ((bucket, day), batch) in std::mem::take(&mut buffer.batches) {
             buffer.requeue(bucket, day, &batch.records);
         }
-        buffer.trim_failed_batches();
+        assert_eq!(buffer.bytes, RETRIED_BYTES_MAX);
         buffer.add(&healthy, None, "short\n");
         buffer.trim_failed_batches();
 
