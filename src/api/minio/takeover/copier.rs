@@ -71,10 +71,14 @@ struct Walk {
     has_skipped: bool,
 }
 
+fn retry_message(error: &impl std::fmt::Display) -> String {
+    format!("the copy is tried again, because it has failed: {error:#}")
+}
+
 impl Walk {
     fn record_failure(&mut self, error: &anyhow::Error) {
         self.has_untried = true;
-        self.obstacle = Some(format!("the copy is tried again, because it has failed: {error:#}"));
+        self.obstacle = Some(retry_message(error));
     }
 }
 
@@ -304,7 +308,7 @@ impl Copier<'_> {
             let started = Instant::now();
             let (obstacle, has_copied, has_untried) = match self.walk(retries_left > 0).await {
                 Ok(walk) => (walk.obstacle, walk.copied > 0, walk.has_untried),
-                Err(error) => (Some(format!("the copy is tried again, because it has failed: {error:#}")), false, true),
+                Err(error) => (Some(retry_message(&error)), false, true),
             };
             *self.obstacle.lock() = obstacle;
             if retries_left > 0 {
@@ -396,7 +400,7 @@ impl Copier<'_> {
                 }
                 Ok(CopyResult::SourceUnavailable(reason)) => Some(format!("they cannot be read at present: {reason}")),
                 Ok(CopyResult::StoreFull) => Some(self.no_space()),
-                Err(error) => Some(format!("the copy is tried again, because it has failed: {error}")),
+                Err(error) => Some(retry_message(&error)),
             };
             has_only_failures &= obstacle.is_some();
             if body.left_out.is_some() {
