@@ -5,6 +5,8 @@
 //! Invariants: no record of a user changes. A volume gets a new disk without its bytes only if the disks that were not
 //! declared lost could restore none of them. Every step can be repeated.
 
+mod intact;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -31,6 +33,8 @@ use crate::metadata::tree::{PlaceRecord, query as tree};
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{bucket, spread, upload};
+
+pub use intact::{ContentState, LocalBlobs};
 
 /// The format level from which all nodes can report what they store.
 const LEVEL: Level = Level(3);
@@ -318,9 +322,8 @@ impl Losses {
     }
 
     async fn unreadable(&self, blobs: BTreeSet<SizedBlob>) -> Result<BTreeSet<BlobId>> {
-        // A restore leaves these IDs for bytes that the backup lacked.
         let (skipped, stored): (Vec<_>, Vec<_>) =
-            blobs.into_iter().partition(|(blob, ..)| *blob == blob.without_volume());
+            blobs.into_iter().partition(|(blob, ..)| intact::is_missing_from_backup(*blob));
         let mut unreadable: BTreeSet<BlobId> = skipped.into_iter().map(|(blob, ..)| blob).collect();
         let layout = |&(blob, bytes, chunk_bytes): &SizedBlob| BlobLayout::for_body(blob, bytes, chunk_bytes).check();
         let (remote, stored): (Vec<_>, Vec<_>) =
@@ -504,15 +507,14 @@ fn rows(view: &dyn MetadataView, range: &KeyRange) -> Result<(Vec<Row>, Option<V
 
 /// Returns the blob of a content, or that of each of its parts. It is `None` if the bytes are not in chunks.
 fn blobs_of(view: &dyn MetadataView, owner: OwnerKey, content: &Content, bytes: u64) -> Result<Vec<Option<SizedBlob>>> {
-    let in_chunks = |content: &Content, bytes| match *content {
-        Content::Blob { blob, chunk_bytes, compression, .. } => {
-            Some((blob, Compression::body_bytes(compression, bytes), chunk_bytes))
-        }
-        _ => None,
-    };
     let &Content::Parts { bucket, upload } = content else { return Ok(vec![in_chunks(content, bytes)]) };
     let parts = upload::query::parts(view, owner, bucket, upload, 0, usize::MAX)?;
     Ok(parts.iter().map(|part| in_chunks(&part.content, part.bytes)).collect())
+}
+
+fn in_chunks(content: &Content, bytes: u64) -> Option<SizedBlob> {
+    let &Content::Blob { blob, chunk_bytes, compression, .. } = content else { return None };
+    Some((blob, Compression::body_bytes(compression, bytes), chunk_bytes))
 }
 
 /// Returns the bucket, name and kind of a lost record, or `None` if its bucket was dropped.

@@ -76,6 +76,12 @@ impl Holdings {
         node == self.node || self.peers.is_up(node)
     }
 
+    /// Returns whether all disks that should have the blob, or a shard of it, are up.
+    pub fn are_all_up(&self, blob: BlobId) -> Result<bool> {
+        let set = self.replicas.borrow().set_for_blob(blob)?;
+        Ok(set.all_members().all(|member| self.is_up(member.node)))
+    }
+
     /// Returns the bytes of each blob or shard that a node has in durable chunks, without those known to be damaged.
     pub async fn stored_on(&self, node: NodeId, blobs: &[BlobId]) -> Result<Vec<u64>> {
         if node == self.node {
