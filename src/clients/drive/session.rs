@@ -12,7 +12,7 @@ use onggi_cli_support::language::pick;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::client::{DriveClient, File, decode, is_refused, read_whole_body};
+use super::client::{DriveClient, File, Refused, decode, is_refused, read_whole_body};
 use crate::client::{is_retryable, with_retries};
 
 /// Maximum size of one request. Larger files are sent in pieces of this size.
@@ -160,7 +160,7 @@ impl<'a> UploadSession<'a> {
     }
 
     /// Sends a whole file. `read` takes a position and a number of bytes. Stored ranges of `runs` are copied from
-    /// `base`.
+    /// `base`. A range that the server does not copy is sent, because the server may have lost the bytes of `base`.
     pub async fn send(
         &self,
         read: impl AsyncFn(u64, usize) -> Result<Bytes>,
@@ -179,6 +179,8 @@ impl<'a> UploadSession<'a> {
         on_progress: &mut (impl FnMut(u64) + Send),
     ) -> Result<File> {
         let mut progress = self.progress().await?;
+        // The end of the last range that the server has failed to copy.
+        let mut send_until = 0;
         loop {
             let offset = match progress {
                 Progress::Finished(created) => {
@@ -196,9 +198,16 @@ impl<'a> UploadSession<'a> {
             };
             let left = run.offset + run.bytes - offset;
             progress = match (run.stored_offset, base) {
-                (Some(first), Some(base)) => {
+                (Some(first), Some(base)) if offset >= send_until => {
                     let first = first + (offset - run.offset);
-                    self.copy(base, first, left.min(COPY_BYTES_MAX), offset).await?
+                    let bytes = left.min(COPY_BYTES_MAX);
+                    match self.copy(base, first, bytes, offset).await {
+                        Err(error) if error.is::<Refused>() => {
+                            send_until = offset + bytes;
+                            self.progress().await?
+                        }
+                        copied => copied?,
+                    }
                 }
                 _ => {
                     let piece = read(offset, usize::try_from(left.min(PIECE_BYTES))?).await?;

@@ -25,7 +25,7 @@ use super::tree::{
     Local, LocalFile, LocalItem, Remote, RemoteFile, RemoteItem, Synced, Tree, Trees, below, key, name_of, parent_of,
 };
 use crate::attributes::{make_private, rfc3339, set_executable};
-use crate::client::{DriveClient, Entry, File, Refused, is_refused, is_retryable};
+use crate::client::{DriveClient, Entry, File, Refused, is_retryable};
 use crate::download::{DownloadTarget, fetch_part};
 use crate::entries;
 use crate::session::{Base, PIECE_BYTES, SessionKind, UploadSession};
@@ -339,15 +339,6 @@ impl OperationContext<'_> {
                 std::fs::remove_file(&state_file).ok();
             }
             Ok(_) => drop(std::fs::remove_file(&state_file)),
-        }
-        // An earlier release copies no ranges in a shared folder. Once the known chunks are replaced, the next attempt
-        // sends everything.
-        if known.is_some()
-            && self.client.root().is_some()
-            && sent.as_ref().is_err_and(|error| is_refused(error, "invalid"))
-        {
-            self.state.commit(&[Change::PutChunks(key.to_owned(), chunks.clone())])?;
-            return Err(Changed.into());
         }
         sent
     }
