@@ -36,7 +36,7 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
                 next = with_retries(0, async || client.post("/lost/declare", &step).await).await?;
             }
             let done = "Done. Drain and remove these disks. What `onggi admin lost list` shows stays unreadable until it \
-                        is deleted, or uploaded again through S3.";
+                        is deleted, or uploaded again.";
             output::done(json, done)
         }
     }

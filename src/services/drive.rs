@@ -21,6 +21,7 @@ pub(crate) mod drive_bucket;
 mod edits;
 pub mod entries;
 pub mod feed;
+mod intact;
 pub mod links;
 pub mod new_file;
 pub mod parts_upload;
@@ -45,6 +46,7 @@ use std::sync::Arc;
 use actor::Actor;
 use onggi_cluster::DataClient;
 use onggi_cluster::id::{BucketId, EntryId, OwnerKey};
+use onggi_cluster::losses::Losses;
 use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::key::{BucketSpace, TreeSpace};
 use onggi_cluster::metadata::master_keys::MasterKeys;
@@ -71,6 +73,7 @@ pub struct DriveService {
     metadata: MetadataAccess,
     data: DataClient,
     content: ContentReader,
+    losses: Losses,
     notifier: ChangeNotifier,
     late_hashes: LateHashes,
     folder_permits: FolderPermits,
@@ -78,13 +81,13 @@ pub struct DriveService {
 }
 
 impl DriveService {
-    pub(super) fn new(metadata: MetadataAccess, data: DataClient, master_key: &MasterKeys) -> Self {
+    pub(super) fn new(metadata: MetadataAccess, data: DataClient, losses: Losses, master_key: &MasterKeys) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
         let notifier = ChangeNotifier::default();
         let late_hashes = LateHashes::default();
         let folder_permits = FolderPermits::default();
         let thumbnail_box = Arc::new(SecretBox::new(master_key.derived("onggi thumbnails v1")));
-        Self { metadata, data, content, notifier, late_hashes, folder_permits, thumbnail_box }
+        Self { metadata, data, content, losses, notifier, late_hashes, folder_permits, thumbnail_box }
     }
 
     /// Reads a consistent snapshot of what the actor can access, which may be in another user's tree.

@@ -195,7 +195,7 @@ impl Services {
             live_events.clone(),
             options.etag_mode,
         );
-        let drive = DriveService::new(metadata.clone(), data.clone(), master_key);
+        let drive = DriveService::new(metadata.clone(), data.clone(), losses.clone(), master_key);
         let ldap = LdapService::new(options.ldap, metadata.clone());
         let accounts = AccountService::new(metadata.clone(), master_key).with_ldap(ldap.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());

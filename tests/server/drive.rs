@@ -16,6 +16,7 @@ mod folders;
 mod limited_proxy;
 mod limits;
 pub mod links;
+mod lost_files;
 mod mass_delete;
 mod members;
 mod mounts;

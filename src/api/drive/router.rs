@@ -190,6 +190,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(download::download_zip_by_get, download::download_zip),
         routes!(thumbnail::thumbnail),
         routes!(entries::metadata),
+        routes!(entries::check_contents),
         routes!(entries::create_folder),
         routes!(entries::move_entry),
         routes!(entries::copy_entry),

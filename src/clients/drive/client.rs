@@ -63,6 +63,11 @@ pub fn is_refused(error: &anyhow::Error, code: &str) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.code == code)
 }
 
+/// Returns whether this is the status with which an earlier release answers an operation that it does not have.
+pub fn is_missing(status: StatusCode) -> bool {
+    [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(&status)
+}
+
 /// A failed transfer. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {

@@ -19,12 +19,12 @@ use onggi_cli_support::progress::Transfers;
 use onggi_formats::percent::segment;
 use onggi_tasks::spawn_blocking;
 use rustix::io::Errno;
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 use super::attributes::{is_executable, is_private, modified};
-use super::client::{DriveClient, Entry, File, Refused, is_refused};
+use super::client::{DriveClient, Entry, File, Refused, is_missing, is_refused};
 use super::hashed_file::{FileKeepsChanging, HashedFile};
 use super::parallel_upload::{self, PIECES_OF_ALL_MAX};
 use super::report::Report;
@@ -243,14 +243,16 @@ async fn send_once(
         on_progress(bytes);
         return Ok(bytes);
     }
-    match existing {
-        Some(remote_file) if remote_file.content_hash.as_ref() == Some(&hashed.hash) => {
+    if let Some(remote_file) = existing {
+        let is_same = remote_file.content_hash.as_ref() == Some(&hashed.hash);
+        if is_same && is_intact(client, &remote_file).await? {
             on_progress(bytes);
             std::fs::remove_file(&state_file).ok();
             return Ok(bytes);
         }
-        Some(_) if file.mode == "add" => return Err(already_exists_error(file)),
-        _ => {}
+        if !is_same && file.mode == "add" {
+            return Err(already_exists_error(file));
+        }
     }
     let argument = json!({
         "path": file.path,
@@ -289,6 +291,15 @@ async fn send_whole(client: &DriveClient, file: &Upload, hashed: &HashedFile) ->
     );
     let _: File = with_retries(|| client.json(Method::POST, &target, headers.clone(), body.clone())).await?;
     Ok(())
+}
+
+/// Returns whether the server still has the bytes of a file. A release that cannot check this would not store them again.
+async fn is_intact(client: &DriveClient, file: &File) -> Result<bool> {
+    let argument = json!({ "id": file.id });
+    match with_retries(|| client.call::<Value>("/files/check", &argument)).await {
+        Err(error) if error.downcast_ref::<Refused>().is_some_and(|refused| is_missing(refused.status)) => Ok(true),
+        checked => Ok(checked?["intact"] == true),
+    }
 }
 
 /// Returns the entry that exists at this path in the drive, if there is one.

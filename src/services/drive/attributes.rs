@@ -3,15 +3,10 @@
 //! revision.
 
 use onggi_cluster::metadata::object::Pairs;
-use onggi_cluster::metadata::object::command::WriteCondition;
-use onggi_cluster::metadata::outcome::Refusal;
-use onggi_cluster::metadata::tree::command::{At, WriteMode};
-use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord};
+use onggi_cluster::metadata::tree::RevisionRecord;
+use onggi_cluster::metadata::tree::command::WriteMode;
 
-use super::DriveService;
-use super::actor::Actor;
 use super::new_file::FileTarget;
-use crate::error::{Error, Result};
 
 const EXECUTABLE: &str = "executable";
 pub(super) const PRIVATE: &str = "private";
@@ -48,45 +43,21 @@ impl Attributes {
     }
 }
 
-impl DriveService {
+impl FileTarget {
     /// Takes the `private` attribute from the existing file if the request does not set it. Otherwise a program that
     /// knows nothing of permissions would make a private file readable for all on the next machine.
-    pub(super) async fn inherit_private_flag(&self, actor: &Actor, mut target: FileTarget) -> Result<FileTarget> {
-        let is_private = match target.attributes.private {
-            Some(is_private) => is_private,
-            None if target.mode == WriteMode::Add => false,
-            None => match self.entry(actor, target.revises.map_or(At::Path(target.path.clone()), At::Entry)).await {
-                Err(Error::Refused(_)) => false,
-                found => {
-                    found?.record.file().is_some_and(|file| Attributes::from_revision(&file.head).private.is_some())
-                }
-            },
-        };
-        target.attributes.private = is_private.then_some(true);
-        Ok(target)
+    pub(super) fn inherit_private_flag(&mut self, head: Option<&RevisionRecord>) {
+        let replaced = if self.mode == WriteMode::Add { None } else { head };
+        let was_private = replaced.is_some_and(|head| Attributes::from_revision(head).private.is_some());
+        self.attributes.private = self.attributes.private.unwrap_or(was_private).then_some(true);
     }
 
-    /// Returns the write mode to use. An update with unchanged contents normally changes nothing. But a client that
-    /// sends `executable` synchronizes attributes, so its update becomes a replace if the time or an attribute differs.
-    /// That replace matches by ETag, so besides the named revision it can only replace one with the same contents.
-    pub(super) async fn effective_write_mode(&self, actor: &Actor, target: &FileTarget) -> Result<WriteMode> {
-        let (WriteMode::Update { rev }, Some(_), false) =
-            (&target.mode, target.attributes.executable, target.autorename)
-        else {
-            return Ok(target.mode.clone());
-        };
-        let kind = match self.entry(actor, At::Path(target.path.clone())).await {
-            Err(Error::Refused(Refusal::NoSuchEntry)) => None,
-            found => Some(found?.record.kind),
-        };
-        let differs = |head: &RevisionRecord| {
-            (head.client_modified_ms, Attributes::from_revision(head)) != (target.client_modified_ms, target.attributes)
-        };
-        Ok(match kind {
-            Some(EntryKind::File(file)) if file.head.rev == *rev && differs(&file.head) => {
-                WriteMode::Replace(WriteCondition::MustMatch(vec![file.head.etag]))
-            }
-            _ => target.mode.clone(),
-        })
+    /// Returns whether the write must add a revision even if the contents are unchanged. A client that sends `executable`
+    /// synchronizes attributes, so its update does if the time or an attribute differs.
+    pub(super) fn changes_attributes_of(&self, head: &RevisionRecord) -> bool {
+        let synchronizes = self.attributes.executable.is_some() && !self.autorename && self.revises.is_none();
+        synchronizes
+            && self.mode == (WriteMode::Update { rev: head.rev })
+            && (head.client_modified_ms, Attributes::from_revision(head)) != (self.client_modified_ms, self.attributes)
     }
 }

@@ -3,10 +3,11 @@
 
 use futures::StreamExt;
 use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectHeaders};
 use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
-use onggi_cluster::metadata::tree::command::{AutoRename, NewFile, PutFile, TreeChange, WriteMode};
-use onggi_cluster::metadata::tree::{MemberRole, TreePath};
+use onggi_cluster::metadata::tree::command::{At, AutoRename, NewFile, PutFile, TreeChange, WriteMode};
+use onggi_cluster::metadata::tree::{MemberRole, RevisionRecord, TreePath};
 
 use crate::drive::actor::{Actor, RenameReason};
 use crate::drive::attributes::Attributes;
@@ -54,7 +55,7 @@ impl FileTarget {
     }
 
     /// Returns the record of the new file. `etag` is used if the MD5 is unknown.
-    pub(super) fn file(&self, digests: &ContentDigests, etag: ETag) -> NewFile {
+    fn file(&self, digests: &ContentDigests, etag: ETag) -> NewFile {
         let checksum = Checksum {
             algorithm: ChecksumAlgorithm::Crc32c,
             kind: ChecksumType::FullObject,
@@ -76,9 +77,71 @@ impl FileTarget {
 }
 
 impl DriveService {
-    /// Commits a file to its target. With `autorename`, updating a deleted file creates it again, so that an edit is
-    /// not lost if somebody else deletes the file.
+    /// Commits a file with these digests to its target. `etag` is used if the MD5 is unknown.
     pub(super) async fn write_file(
+        &self,
+        actor: &Actor,
+        mut target: FileTarget,
+        digests: &ContentDigests,
+        etag: ETag,
+        change: impl Fn(TreePath, WriteMode, Option<AutoRename>, NewFile) -> TreeChange,
+    ) -> Result<EntryChanged> {
+        let head = self.head_at(actor, &target).await?;
+        target.inherit_private_flag(head.as_ref());
+        let file = target.file(digests, etag);
+        if let Some(head) = head
+            && let Some(forced) = self.forced_revision(actor, &target, &head, &file).await
+        {
+            // The condition is the ETag, so besides `head` it can only replace a revision with the same contents.
+            let mode = WriteMode::Replace(WriteCondition::MustMatch(vec![head.etag]));
+            let replace = |path, mode, rename| change(path, mode, rename, forced.clone());
+            match self.commit_file(actor, &FileTarget { mode, ..target.clone() }, replace).await {
+                // The file has just changed, so the client's own mode decides.
+                Err(Error::Refused(Refusal::PreconditionFailed | Refusal::NoSuchKey | Refusal::NotAFile)) => {}
+                done => return done,
+            }
+        }
+        self.commit_file(actor, &target, |path, mode, rename| change(path, mode, rename, file.clone())).await
+    }
+
+    /// Returns the current revision of the file that is at the target.
+    async fn head_at(&self, actor: &Actor, target: &FileTarget) -> Result<Option<RevisionRecord>> {
+        let at = target.revises.map_or(At::Path(target.path.clone()), At::Entry);
+        match self.read_within(actor, move |view, scope| scope.find(view, &at)).await {
+            // The commit gives the refusal.
+            Err(Error::Refused(_)) => Ok(None),
+            found => Ok(found?.and_then(|entry| Some(entry.record.file()?.head.clone()))),
+        }
+    }
+
+    /// An upload of the contents that a file has normally changes nothing. Returns the revision that it adds anyway, to
+    /// synchronize attributes or to replace lost bytes.
+    async fn forced_revision(
+        &self,
+        actor: &Actor,
+        target: &FileTarget,
+        head: &RevisionRecord,
+        file: &NewFile,
+    ) -> Option<NewFile> {
+        if target.changes_attributes_of(head) {
+            return Some(file.clone());
+        }
+        let would_be_skipped = head.content_hash == file.content_hash && !matches!(target.mode, WriteMode::Replace(_));
+        if !would_be_skipped || self.is_readable(actor, head).await {
+            return None;
+        }
+        // Only the bytes are replaced, because the sender may have no right to change the file, as with an upload link.
+        Some(NewFile {
+            headers: head.headers.clone(),
+            tags: head.tags.clone(),
+            client_modified_ms: Some(head.client_modified_ms.unwrap_or(head.modified_ms)),
+            ..file.clone()
+        })
+    }
+
+    /// With `autorename`, updating a deleted file creates it again, so that an edit is not lost if somebody else deletes
+    /// the file.
+    async fn commit_file(
         &self,
         actor: &Actor,
         target: &FileTarget,
@@ -89,7 +152,7 @@ impl DriveService {
         }
         let recreates_deleted = target.autorename && matches!(target.mode, WriteMode::Update { .. });
         let write = |mode| self.change_entry(actor, change(target.path.clone(), mode, target.rename(actor)));
-        match write(self.effective_write_mode(actor, target).await?).await {
+        match write(target.mode.clone()).await {
             Err(Error::Refused(Refusal::NoSuchEntry)) if recreates_deleted => write(WriteMode::Add).await,
             done => done,
         }
@@ -170,12 +233,10 @@ impl DriveService {
         let (hashed, content) = futures::join!(running.finish(), writer.finish());
         let digests = hashed?.finish();
         claims.check(&digests)?;
-        let target = self.inherit_private_flag(actor, target).await?;
         let content = content?;
-        let file = target.file(&digests, ETag { md5: [0; 16], parts: None });
-        let put = |path, mode, rename| {
-            TreeChange::PutFile(PutFile { path, mode, rename, content: content.clone(), file: file.clone() })
+        let put = |path, mode, rename, file| {
+            TreeChange::PutFile(PutFile { path, mode, rename, content: content.clone(), file })
         };
-        self.write_file(actor, &target, put).await
+        self.write_file(actor, target, &digests, ETag { md5: [0; 16], parts: None }, put).await
     }
 }

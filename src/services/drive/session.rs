@@ -307,18 +307,12 @@ impl DriveService {
             }
         };
         claims.check(&digests)?;
-        let target = &self.inherit_private_flag(actor, target.clone()).await?;
-        let finish = |path, mode, rename| {
-            TreeChange::FinishSession(FinishSession {
-                session: session.record.session,
-                path,
-                mode,
-                rename,
-                bytes: digests.bytes,
-                file: target.file(&digests, etag),
-            })
+        let session = session.record.session;
+        let bytes = digests.bytes;
+        let finish = |path, mode, rename, file| {
+            TreeChange::FinishSession(FinishSession { session, path, mode, rename, bytes, file })
         };
-        self.write_file(actor, target, finish).await
+        self.write_file(actor, target.clone(), &digests, etag, finish).await
     }
 
     /// Returns the stored byte ranges in order. No range is empty, and adjacent ranges are merged.

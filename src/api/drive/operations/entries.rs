@@ -35,6 +35,27 @@ pub async fn metadata(
     Ok(Json(annotations.entry_json(&actor, &entry)))
 }
 
+#[derive(Serialize, ToSchema)]
+pub struct ContentsCheck {
+    /// `false` if the server has lost the bytes, or cannot reach them at present. An upload of the same contents then stores
+    /// them again.
+    intact: bool,
+}
+
+/// Check that the server still has the bytes of a file, without reading them
+#[utoipa::path(
+    post, path = "/files/check", tag = "entries", params(Root), request_body = EntryReference,
+    responses((status = 200, description = "The state of the current revision.", body = ContentsCheck)),
+)]
+pub async fn check_contents(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(arguments): Document<EntryReference>,
+) -> Result<Json<ContentsCheck>> {
+    let file = api.drive().file(&actor, arguments.at()?, None).await?;
+    Ok(Json(ContentsCheck { intact: api.drive().is_intact(&actor, &file.revision).await }))
+}
+
 #[derive(Deserialize, ToSchema)]
 pub struct CreateFolder {
     path: String,

@@ -6,7 +6,6 @@
 use std::path::Path;
 
 use anyhow::Result;
-use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -14,7 +13,7 @@ use super::disk::HIDDEN;
 use super::remote::RemoteTree;
 use super::state::{self, Pair, State};
 use super::tree::{Remote, Synced, SyncedItem, Tree};
-use crate::client::{DriveClient, Entry, Folder, Refused, is_retryable};
+use crate::client::{DriveClient, Entry, Folder, Refused, is_missing, is_retryable};
 use crate::sharing;
 use crate::sync::excluded::Excluded;
 use crate::upload::existing;
@@ -100,11 +99,6 @@ async fn follow(own: &DriveClient, pair: &Pair) -> Result<Option<Followed>> {
         Err(error) if error.downcast_ref::<Refused>().is_some_and(|refused| is_missing(refused.status)) => Ok(None),
         followed => followed.map(Some),
     }
-}
-
-/// An earlier release does not have the operation.
-fn is_missing(status: StatusCode) -> bool {
-    [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(&status)
 }
 
 async fn pair_at(place: &Place) -> Result<Option<Pair>> {

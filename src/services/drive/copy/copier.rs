@@ -105,17 +105,16 @@ impl Copier<'_> {
         }
     }
 
-    /// Returns whether the target has a file at `path` with the same bytes as `revision`.
+    /// Returns whether the target has a file at `path` with the same bytes as `revision`, and has not lost them.
     async fn has_content_at(&self, path: &TreePath, revision: &RevisionRecord) -> Result<bool> {
-        match self.drive.entry(self.to, At::Path(path.clone())).await {
-            Ok(there) => Ok(there.record.file().is_some_and(|there| {
-                there.head.bytes == revision.bytes
-                    && there.head.content_hash.is_some()
-                    && there.head.content_hash == revision.content_hash
-            })),
-            Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(false),
-            Err(error) => Err(error),
-        }
+        let there = match self.drive.entry(self.to, At::Path(path.clone())).await {
+            Err(Error::Refused(Refusal::NoSuchEntry)) => return Ok(false),
+            found => found?,
+        };
+        let Some(head) = there.record.file().map(|file| &file.head) else { return Ok(false) };
+        let is_same =
+            head.bytes == revision.bytes && head.content_hash.is_some() && head.content_hash == revision.content_hash;
+        Ok(is_same && self.drive.is_intact(self.to, head).await)
     }
 
     /// Stores a file at `path` in the target, and returns the copy.
