@@ -391,7 +391,8 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
         OwnerChange::TouchGrant(change) => account::apply::touch_grant(draft, owner, change),
         OwnerChange::RevokeGrant { grant } => account::apply::revoke_grant(draft, owner, *grant),
         OwnerChange::SetReplication(set) => replication::apply::set_rules(draft, owner, set),
-        OwnerChange::PutReplica(put) => replication::apply::put_replica(draft, owner, put),
+        OwnerChange::PutReplica(put) => replication::apply::put_replica(draft, owner, put, None),
+        OwnerChange::RepairReplica { lost, put } => replication::apply::put_replica(draft, owner, put, Some(lost)),
         OwnerChange::SetReplicaTags(set) => replication::apply::set_replica_tags(draft, owner, set),
         OwnerChange::SetReplicaAlias { bucket, key, version, alias } => {
             object::alias::set_replica_alias(draft, owner, *bucket, key, (*version, *alias))

@@ -18,7 +18,7 @@ use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelecto
 use crate::object::external::{ImportedVersion, SettleBody};
 use crate::object::import::Origin;
 use crate::object::lock::{ObjectLock, Retention};
-use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
+use crate::object::{ChecksumAlgorithm, ChecksumType, Content, ObjectHeaders, Pairs, VersionOptions};
 use crate::region::MirrorBucket;
 use crate::replication::marks::MarkChange;
 use crate::replication::mirror::SettleMirror;
@@ -222,6 +222,10 @@ pub enum OwnerChange {
     #[tag(31, level = 1)]
     #[effects(regions = Received, quota = Checked)]
     PutReplica(PutReplica),
+    /// Like `PutReplica`. If the version exists and still has the content `lost`, it gets the new bytes instead.
+    #[tag(134, level = 4 as REPAIR_LEVEL)]
+    #[effects(regions = Received, quota = Checked)]
+    RepairReplica { lost: Content, put: PutReplica },
     #[tag(34, level = 1)]
     #[effects(regions = Received, quota = Free)]
     SetReplicaTags(SetReplicaTags),

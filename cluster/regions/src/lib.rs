@@ -8,6 +8,7 @@ mod drive;
 mod fault;
 mod introduction;
 mod link;
+mod lost_versions;
 mod marks;
 mod message;
 mod mirror;

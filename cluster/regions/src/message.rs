@@ -59,6 +59,16 @@ pub enum SentVersion {
     Class { key: String, version: VersionId, class: StorageClass },
 }
 
+impl SentVersion {
+    /// Returns the version, unless this is only a detail of one.
+    pub fn replica(&self) -> Option<&Replica> {
+        match self {
+            Self::Whole { replica, .. } | Self::Opaque { replica, .. } => Some(replica),
+            Self::Tags { .. } | Self::Alias { .. } | Self::Class { .. } => None,
+        }
+    }
+}
+
 /// One entry for each version, in order: why it was refused, or `None` if it exists there.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("versions put")]

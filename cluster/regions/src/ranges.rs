@@ -14,7 +14,7 @@ use onggi_metadata::view::MetadataView;
 use crate::comparison::NamedVersion;
 
 /// Decides something about a version and the clock of its tags, in the range that holds its name.
-pub type VersionCheck = fn(&dyn MetadataView, BucketSpace, &NamedVersion, u64) -> Result<bool>;
+pub type VersionCheck<T> = fn(&dyn MetadataView, BucketSpace, &NamedVersion, u64) -> Result<T>;
 
 /// Returns whether this is the record of one of several ranges.
 pub fn is_divided(bucket: &BucketRecord) -> bool {
@@ -22,14 +22,14 @@ pub fn is_divided(bucket: &BucketRecord) -> bool {
 }
 
 /// Returns the result of `check` for each version, in order. It reads each range that has any of the names once.
-pub async fn check_versions(
+pub async fn check_versions<T: Clone + Send + Sync + 'static>(
     metadata: &MetadataClient,
     bucket: BucketSpace,
     versions: Vec<(NamedVersion, u64)>,
-    check: VersionCheck,
-) -> Result<Vec<bool>> {
+    check: VersionCheck<T>,
+) -> Result<Vec<T>> {
     let versions = Arc::new(versions);
-    let mut results: Vec<Option<bool>> = vec![None; versions.len()];
+    let mut results: Vec<Option<T>> = vec![None; versions.len()];
     while let Some(first) = results.iter().position(Option::is_none) {
         let ((name, _), _) = &versions[first];
         let versions = versions.clone();

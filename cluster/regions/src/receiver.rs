@@ -22,7 +22,7 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::named_key::SealedKey;
 use onggi_metadata::object::command::VersionSelector;
 use onggi_metadata::object::lock::ObjectLock;
-use onggi_metadata::object::{self, ObjectHeaders, VersionOptions};
+use onggi_metadata::object::{self, Content, ObjectHeaders, VersionOptions};
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::{PutReplica, Replica, ReplicaContent, SetReplicaTags};
@@ -35,6 +35,7 @@ use crate::arrival;
 use crate::comparison::{NamedVersion, destination_versions};
 use crate::drive::{DriveReceiver, NameRules};
 use crate::link::{RegionCall, RegionCallHandler, RegionLink, RegionMethod};
+use crate::lost_versions::RepairableVersion;
 use crate::marks::MarkReceiver;
 use crate::message::{
     CompareUsers, CompareVersions, ComparedVersions, FindVersions, FinishVersion, MatchBucket, OfferVersion,
@@ -87,9 +88,21 @@ struct ReplicaTargetBucket {
     bucket: BucketId,
     is_divided: bool,
     quota_bytes: Option<u64>,
+    /// The content that the arriving version has here, if its bytes are lost.
+    lost: Option<Content>,
 }
 
 impl ReplicaTargetBucket {
+    /// Returns the target for `replica`, which repairs `lost` if it has the same bytes.
+    fn repairing(self, lost: Option<RepairableVersion>, replica: &Replica) -> Self {
+        match (lost, &replica.object) {
+            (Some(lost), Some(sent)) if sent.has_bytes_of(&lost.object) => {
+                Self { key: lost.key(), lost: Some(lost.object.content), ..self }
+            }
+            _ => self,
+        }
+    }
+
     fn space(&self) -> BucketSpace {
         BucketSpace::new(self.owner, self.bucket)
     }
@@ -200,7 +213,7 @@ impl VersionReceiver {
     }
 
     /// Finds the target by the name of the source's owner, as the other region states it. The bucket must have
-    /// versioning, so the region can add versions but not remove any.
+    /// versioning, so the region can add versions and replace lost bytes, but not remove anything.
     async fn resolve_target(&self, target: &Target) -> Result<ReplicaTargetBucket> {
         let name = target.owner.clone();
         let user = self.metadata.read(Route::System, move |view| account::query::user_by_name(view, &name)).await?;
@@ -225,6 +238,7 @@ impl VersionReceiver {
             bucket: bucket.id,
             is_divided: is_divided(&bucket),
             quota_bytes: user.quota_bytes,
+            lost: None,
         })
     }
 
@@ -239,9 +253,25 @@ impl VersionReceiver {
         Ok(ReplicaTargetBucket { owner: range.owner, bucket: range.bucket.id, ..target_bucket.clone() })
     }
 
+    /// Returns the target of a version that is sent in pieces.
+    async fn resolve_large(&self, target: &Target, replica: &Replica) -> Result<ReplicaTargetBucket> {
+        let target_bucket = self.range_of(&self.resolve_target(target).await?, &replica.key).await?;
+        let mut lost = self.lost_versions(target_bucket.space(), vec![(replica.key.clone(), replica.version)]).await?;
+        Ok(target_bucket.repairing(lost.pop().flatten(), replica))
+    }
+
     async fn put_versions(&self, put: PutVersions) -> Result<VersionsPut> {
         let target_bucket = &self.resolve_target(&put.target).await?;
-        let written = stream::iter(put.versions).map(|version| self.put_version(target_bucket, version));
+        let replicas = put.versions.iter().filter_map(SentVersion::replica);
+        let names = replicas.map(|replica| (replica.key.clone(), replica.version)).collect();
+        let mut lost = self.lost_versions(target_bucket.space(), names).await?.into_iter();
+        let written = stream::iter(put.versions).map(|version| {
+            let target_bucket = match version.replica() {
+                Some(replica) => target_bucket.clone().repairing(lost.next().flatten(), replica),
+                None => target_bucket.clone(),
+            };
+            async move { self.put_version(&target_bucket, version).await }
+        });
         Ok(VersionsPut { failures: written.buffered(WRITTEN_AT_ONCE_MAX).try_collect().await? })
     }
 
@@ -252,7 +282,12 @@ impl VersionReceiver {
 
     async fn find(&self, find: FindVersions) -> Result<VersionsFound> {
         let bucket = self.resolve_target(&find.target).await?.space();
-        Ok(VersionsFound { stand: check_versions(&self.metadata, bucket, find.versions, exists).await? })
+        let names = find.versions.iter().map(|(name, _)| name.clone()).collect();
+        let lost = self.lost_versions(bucket, names).await?;
+        let exist = check_versions(&self.metadata, bucket, find.versions, exists).await?;
+        Ok(VersionsFound {
+            stand: exist.into_iter().zip(lost).map(|(exists, lost)| exists && lost.is_none()).collect(),
+        })
     }
 
     /// Stores one version. Returns the reason if this version is refused while others may still be accepted.
@@ -331,7 +366,7 @@ impl VersionReceiver {
     }
 
     async fn offer_version(&self, offer: OfferVersion) -> Result<VersionOffered> {
-        let target_bucket = &self.range_of(&self.resolve_target(&offer.target).await?, &offer.replica.key).await?;
+        let target_bucket = &self.resolve_large(&offer.target, &offer.replica).await?;
         // This command has no content: if the version exists, its tags may be updated, and if it does not, nothing
         // happens.
         let put = PutReplica {
@@ -341,8 +376,8 @@ impl VersionReceiver {
             quota_bytes: target_bucket.quota_bytes,
         };
         match self.commit_change(target_bucket, OwnerChange::PutReplica(put)).await? {
-            Outcome::ReplicaStands => Ok(VersionOffered::Exists),
-            Outcome::ReplicaWanted => self.pieces(target_bucket, offer.replica).await,
+            Outcome::ReplicaStands if target_bucket.lost.is_none() => Ok(VersionOffered::Exists),
+            Outcome::ReplicaStands | Outcome::ReplicaWanted => self.pieces(target_bucket, offer.replica).await,
             outcome => Err(unexpected(&outcome)),
         }
     }
@@ -390,7 +425,7 @@ impl VersionReceiver {
             upload::query::parts(view, owner, range.id, upload, 0, PIECES_MAX)
         };
         let range = self.metadata.read_name(target_bucket.space().into(), key, read).await?;
-        let parts = range.ok_or_else(deleted_bucket)?.found;
+        let parts = self.intact_pieces(range.ok_or_else(deleted_bucket)?.found).await?;
         let pieces = parts.iter().map(|part| (part.number, (part.bytes, part.md5))).collect();
         Ok(VersionOffered::Wanted { pieces })
     }
@@ -458,7 +493,7 @@ impl VersionReceiver {
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
-        let target_bucket = &self.range_of(&self.resolve_target(&finish.target).await?, &finish.replica.key).await?;
+        let target_bucket = &self.resolve_large(&finish.target, &finish.replica).await?;
         let upload = self.upload_id(target_bucket, &finish.replica.key, finish.replica.version).await?;
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
         let sealed_key = self.sealed_key_of(target_bucket, finish.replica.key.clone(), upload).await?;
@@ -476,7 +511,11 @@ impl VersionReceiver {
         content: ReplicaContent,
     ) -> Result<Option<String>> {
         let put = PutReplica { bucket: target_bucket.bucket, replica, content, quota_bytes: target_bucket.quota_bytes };
-        match self.commit_change(target_bucket, OwnerChange::PutReplica(put)).await? {
+        let change = match target_bucket.lost.clone() {
+            Some(lost) => OwnerChange::RepairReplica { lost, put },
+            None => OwnerChange::PutReplica(put),
+        };
+        match self.commit_change(target_bucket, change).await? {
             Outcome::ReplicaStands => Ok(None),
             Outcome::ReplicaWanted => Ok(Some("the version was sent without its content".to_owned())),
             outcome => Err(unexpected(&outcome)),

@@ -3,6 +3,7 @@
 mod classes;
 mod divided;
 mod imported;
+mod lost_bytes;
 mod offsite;
 mod opaque_etags;
 mod rollback;

@@ -104,7 +104,7 @@ fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
         OwnerChange::ChangeRange(RangeChange::CheckReserve) => WritePurpose::AddReference,
         OwnerChange::QueueEvent(_) => WritePurpose::StoreData,
         OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
-        OwnerChange::PutReplica(put) => match &put.content {
+        OwnerChange::PutReplica(put) | OwnerChange::RepairReplica { put, .. } => match &put.content {
             ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => content_purpose(content),
             ReplicaContent::SameAs { .. } => WritePurpose::AddReference,
             ReplicaContent::None | ReplicaContent::Upload { .. } => WritePurpose::ChangeMetadata,

@@ -49,7 +49,9 @@ impl OwnerChange {
             Self::CompleteUpload(complete) => Scope::Name { bucket: complete.bucket, name: &complete.key },
             Self::AdoptVersion(adopt) => Scope::Name { bucket: adopt.bucket, name: &adopt.version.key },
             Self::ForgetVersion(forget) => Scope::Name { bucket: forget.bucket, name: &forget.key },
-            Self::PutReplica(put) => Scope::Name { bucket: put.bucket, name: &put.replica.key },
+            Self::PutReplica(put) | Self::RepairReplica { put, .. } => {
+                Scope::Name { bucket: put.bucket, name: &put.replica.key }
+            }
             Self::SetReplicaTags(set) => Scope::Name { bucket: set.bucket, name: &set.key },
             Self::RestoreObject(restore) => Scope::Name { bucket: restore.bucket, name: &restore.key },
             Self::SetObjectAcl { bucket, key, .. }
@@ -111,7 +113,7 @@ impl OwnerChange {
             Self::CompleteUpload(complete) => &mut complete.bucket,
             Self::AdoptVersion(adopt) => &mut adopt.bucket,
             Self::ForgetVersion(forget) => &mut forget.bucket,
-            Self::PutReplica(put) => &mut put.bucket,
+            Self::PutReplica(put) | Self::RepairReplica { put, .. } => &mut put.bucket,
             Self::SetReplicaTags(set) => &mut set.bucket,
             Self::SetReplication(set) => &mut set.bucket,
             Self::SetLifecycle(set) => &mut set.bucket,
@@ -145,7 +147,7 @@ impl OwnerChange {
         match self {
             Self::PutObject { put, .. } => Some(&mut put.content),
             Self::PutPart { part, .. } => Some(&mut part.content),
-            Self::PutReplica(put) => match &mut put.content {
+            Self::PutReplica(put) | Self::RepairReplica { put, .. } => match &mut put.content {
                 ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => Some(content),
                 ReplicaContent::None | ReplicaContent::SameAs { .. } | ReplicaContent::Upload { .. } => None,
             },

@@ -299,7 +299,9 @@ fn replication(bed: &mut Bed) {
     let version = VersionId::new(2, 2);
     bed.flat(set_replication());
     let replica = Replica { key: key(), version, modified_ms: 1, tags_clock: 0, object: None };
-    bed.flat(OwnerChange::PutReplica(PutReplica { bucket, replica, content: ReplicaContent::None, quota_bytes: None }));
+    let put = PutReplica { bucket, replica, content: ReplicaContent::None, quota_bytes: None };
+    bed.flat(OwnerChange::PutReplica(put.clone()));
+    bed.flat(OwnerChange::RepairReplica { lost: any(), put });
     let tags = ReplicaTags { clock: 3, tags: any() };
     bed.flat(OwnerChange::SetReplicaTags(SetReplicaTags { bucket, key: key(), version, tags }));
     let class = StorageClass::GLACIER;

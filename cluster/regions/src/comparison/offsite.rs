@@ -109,7 +109,7 @@ impl RegionComparison {
         let listed = store.list(&ListOptions { token, ..ListOptions::default() }).await?;
         let keys = listed.objects.into_iter().map(|object| object.key).filter(|key| rules.mirrors_delete(id, key));
         let keys: Vec<(NamedVersion, u64)> = keys.map(|key| ((key, NO_VERSION), 0)).collect();
-        let is_absent: VersionCheck = |view, range, (key, _), _| Ok(view.get(&range.object(key))?.is_none());
+        let is_absent: VersionCheck<bool> = |view, range, (key, _), _| Ok(view.get(&range.object(key))?.is_none());
         let absent = check_versions(&self.metadata, space, keys.clone(), is_absent).await?;
         let extra = keys.into_iter().zip(absent).filter_map(|((named, _), is_absent)| is_absent.then_some(named));
         let next = listed.next.map(|token| (token, IN_LISTING));

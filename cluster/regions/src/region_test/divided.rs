@@ -16,7 +16,7 @@ fn home() -> BucketSpace {
 }
 
 impl Region {
-    async fn split(&self, bucket: BucketSpace, at: &str) {
+    pub(super) async fn split(&self, bucket: BucketSpace, at: &str) {
         self.move_names(bucket, at, Edge::Upper, Goal::Boundary(at.to_owned())).await;
     }
 

@@ -198,7 +198,7 @@ async fn a_resync_sends_the_missing_versions() {
 }
 
 /// Waits until the outbox is empty and no resync is in progress.
-async fn wait_until_empty(region: &Region) {
+pub(super) async fn wait_until_empty(region: &Region) {
     let metadata = region.cluster.metadata();
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -194,7 +194,7 @@ impl MetadataClient {
                 // The cached map is found by the home.
                 (self.inner.quota_readings.home_of(range).unwrap_or(range), source.clone(), VersionSelector::Latest)
             }
-            OwnerChange::PutReplica(put) => {
+            OwnerChange::PutReplica(put) | OwnerChange::RepairReplica { put, .. } => {
                 return Ok(Some(put.replica.object.as_ref().map_or(0, |object| object.bytes)));
             }
             change => return Ok(Some(change.new_content_mut().map_or(0, |new| new.bytes))),

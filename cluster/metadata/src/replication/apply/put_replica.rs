@@ -1,7 +1,7 @@
 //! Inserts a replica, which is a version that was written elsewhere.
 //! Cost: linear in the parts of the version.
-//! Invariants: an id that exists here, or was permanently deleted here, is not written again. A replica adds no row to
-//! the outbox.
+//! Invariants: an id that exists here, or was permanently deleted here, is not written again: at most its lost bytes are
+//! replaced. A replica adds no row to the outbox.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,13 @@ use crate::upload::{self, PartRecord, PartReference, UploadRecord};
 /// long.
 pub(crate) const CLOCK_AHEAD_MS_MAX: u64 = 60 * 60 * 1000;
 
-pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> Decision<Outcome> {
+/// `lost` is the content of the version here, if the proposer has found that its bytes are gone.
+pub fn put_replica(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    put: &PutReplica,
+    lost: Option<&Content>,
+) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, put.bucket)?;
     let replica = &put.replica;
     let clock = replica.version.clock().max(replica.tags_clock);
@@ -45,6 +51,11 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
             if version.take_later_tags(&tags) {
                 bucket.replace_in_place(&replica.key, &version)?;
                 bucket.enqueue_for_mirrors(&replica.key)?;
+            }
+            if let Some(lost) = lost
+                && version.repairable_object().is_some_and(|here| here.content == *lost && object.has_bytes_of(here))
+            {
+                return repair(bucket, put, object, version);
             }
         }
         abandon(&mut bucket, put)?;
@@ -82,6 +93,24 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
     bucket.queue_if_tiered(&replica.key, &mut record);
     bucket.insert(&replica.key, &record)?;
     bucket.close(put.quota_bytes)?;
+    Ok(Outcome::ReplicaStands)
+}
+
+/// Gives a version the bytes that were sent, and releases those that it had. Its date, lock and counters stay.
+fn repair(
+    mut bucket: BucketDraft<'_, '_>,
+    put: &PutReplica,
+    sent: &ReplicaObject,
+    mut version: VersionRecord,
+) -> Decision<Outcome> {
+    let VersionKind::Object(object) = &mut version.kind else { return Err(Refusal::DeleteMarker.into()) };
+    let Some((content, sealed_key)) = content(&mut bucket, put, sent)? else { return Ok(Outcome::ReplicaWanted) };
+    let lost = std::mem::replace(&mut object.content, content);
+    object::references::release(bucket.draft, bucket.space.owner, &lost, object.bytes)?;
+    version.options.sealed_key = sealed_key;
+    bucket.queue_if_tiered(&put.replica.key, &mut version);
+    bucket.replace_in_place(&put.replica.key, &version)?;
+    bucket.close(None)?;
     Ok(Outcome::ReplicaStands)
 }
 
@@ -209,7 +238,21 @@ pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplica
     Ok(Outcome::ReplicaStands)
 }
 
+impl ReplicaObject {
+    /// Returns whether this copy of a version has the same bytes as `object`.
+    pub fn has_bytes_of(&self, object: &ObjectRecord) -> bool {
+        self.bytes == object.bytes && self.etag == object.etag
+    }
+}
+
 impl VersionRecord {
+    /// Returns the object, if a copy from another region may replace its bytes. The copy is not encrypted with a client's
+    /// key, and its own key would not open the archived content of a restored version.
+    pub fn repairable_object(&self) -> Option<&ObjectRecord> {
+        let VersionKind::Object(object) = &self.kind else { return None };
+        if self.options.customer_key.is_needed() || self.archived().is_some() { None } else { Some(object) }
+    }
+
     /// Replaces the version's tags if `new` is later, and returns whether it did. With equal clocks the greater tags
     /// win, which gives the same result in all regions.
     pub(crate) fn take_later_tags(&mut self, new: &ReplicaTags) -> bool {
