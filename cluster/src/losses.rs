@@ -332,18 +332,22 @@ impl Losses {
         unreadable.extend(self.data.remote_blobs().unreadable(remote).await);
         let layouts: Vec<BlobLayout> = stored.iter().map(layout).collect::<Result<_>>()?;
         let availability = self.data.holdings().availability(&layouts).await?;
-        for (((blob, bytes, chunk_bytes), layout), availability) in stored.into_iter().zip(layouts).zip(availability) {
+        for (sized @ (blob, ..), availability) in stored.into_iter().zip(availability) {
             let is_readable = match availability {
                 BlobAvailability::Whole => true,
                 BlobAvailability::TooLittle => false,
-                BlobAvailability::Scattered => {
-                    let pieces = self.data.read_stored(blob, bytes, chunk_bytes, 0..layout.bytes);
-                    pieces.try_for_each(|_| std::future::ready(Ok(()))).await.is_ok()
-                }
+                BlobAvailability::Scattered => self.read_through(sized).await.is_ok(),
             };
             unreadable.extend((!is_readable).then_some(blob));
         }
         Ok(unreadable)
+    }
+
+    /// Reads all stored bytes of a blob, and discards them.
+    async fn read_through(&self, (blob, bytes, chunk_bytes): SizedBlob) -> Result<()> {
+        let layout = BlobLayout::for_body(blob, bytes, chunk_bytes).check()?;
+        let pieces = self.data.read_stored(blob, bytes, chunk_bytes, 0..layout.bytes);
+        pieces.try_for_each(|_| std::future::ready(Ok(()))).await
     }
 
     /// Runs one step of giving up the data that only the `lost` nodes had. Returns where the next step begins, or

@@ -65,6 +65,7 @@ use crate::accounts::teams::TeamService;
 use crate::drive::actor::{Member, TreeScope};
 use crate::drive::content_hash::LateHashes;
 use crate::drive::feed::ChangeNotifier;
+use crate::lost_parts::LostParts;
 use crate::objects::content_reader::ContentReader;
 
 /// The service for a user's files and folders. It is cheap to clone.
@@ -74,6 +75,7 @@ pub struct DriveService {
     data: DataClient,
     content: ContentReader,
     losses: Losses,
+    lost_parts: LostParts,
     notifier: ChangeNotifier,
     late_hashes: LateHashes,
     folder_permits: FolderPermits,
@@ -83,11 +85,12 @@ pub struct DriveService {
 impl DriveService {
     pub(super) fn new(metadata: MetadataAccess, data: DataClient, losses: Losses, master_key: &MasterKeys) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
+        let lost_parts = LostParts::new(losses.clone());
         let notifier = ChangeNotifier::default();
         let late_hashes = LateHashes::default();
         let folder_permits = FolderPermits::default();
         let thumbnail_box = Arc::new(SecretBox::new(master_key.derived("onggi thumbnails v1")));
-        Self { metadata, data, content, losses, notifier, late_hashes, folder_permits, thumbnail_box }
+        Self { metadata, data, content, losses, lost_parts, notifier, late_hashes, folder_permits, thumbnail_box }
     }
 
     /// Reads a consistent snapshot of what the actor can access, which may be in another user's tree.

@@ -25,6 +25,7 @@ pub mod sources;
 pub mod tiers;
 
 mod fresh;
+mod lost_parts;
 mod messages;
 mod metadata_access;
 mod name;
@@ -63,6 +64,7 @@ use drive::DriveService;
 use drive::shares::{ShareKey, ShareService};
 use drive::transfer::TransferService;
 use external::ExternalService;
+use lost_parts::LostParts;
 use mail::{MailOptions, MailService};
 use metadata_access::MetadataAccess;
 use objects::ObjectService;
@@ -168,6 +170,7 @@ impl Services {
         let keys = KeyRing::new(metadata.clone(), Arc::new(SecretBox::new(master_key)), options.key_service);
         let backups = Backups::new(metadata.clone(), data.clone());
         let losses = Losses::new(metadata.clone(), data.clone());
+        let lost_parts = LostParts::new(losses.clone());
         let tiers = Tiers::new(metadata.clone(), data.clone());
         let key_ranges = KeyRangeService::new(metadata.clone());
         let client = metadata.clone();
@@ -221,7 +224,7 @@ impl Services {
             transfers: TransferService::new(drive.clone(), mail.clone()),
             mail,
             drive,
-            multipart: MultipartService::new(metadata.clone(), data, objects.clone(), encryption.clone()),
+            multipart: MultipartService::new(metadata.clone(), data, objects.clone(), encryption.clone(), lost_parts),
             encryption,
             single_sign_on: SingleSignOn::new(options.single_sign_on, metadata.clone(), identity.clone(), master_key),
             object_locks: ObjectLockService::new(metadata.clone(), objects.clone()),

@@ -75,6 +75,26 @@ impl Losses {
         }
         Ok(states)
     }
+
+    /// Returns the number of the first part whose bytes are lost. Fails if a part cannot be read at present. It reads only
+    /// the parts that the disks do not confirm, and none if they do not answer.
+    pub async fn first_lost_part(&self, parts: &[PartRecord]) -> Result<Option<u16>> {
+        let blobs: Vec<LocalBlobs> = parts.iter().map(LocalBlobs::from).collect();
+        let states = self.states_of(&blobs.iter().collect::<Vec<_>>()).await.unwrap_or_default();
+        for ((part, blobs), state) in parts.iter().zip(&blobs).zip(states) {
+            let Some(&(blob, bytes, chunk_bytes)) = blobs.0.first() else { continue };
+            if is_missing_from_backup(blob) {
+                return Ok(Some(part.number));
+            }
+            if state != ContentState::Intact {
+                match self.read_through((blob, bytes, chunk_bytes)).await {
+                    Err(error) if error.kind().is_loss() => return Ok(Some(part.number)),
+                    read => read?,
+                }
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// Returns whether this is the ID that a restore leaves for bytes that the backup lacked.

@@ -88,6 +88,11 @@ impl DriveService {
             Err(Error::Refused(Refusal::NoSuchUpload)) => Vec::new(),
             Err(error) => return Err(error),
         };
+        if parts.iter().any(|part| self.lost_parts.should_check(part.modified_ms))
+            && let Some(number) = self.lost_parts.find(&parts).await?
+        {
+            return Err(Error::Refused(Refusal::InvalidPart { number }));
+        }
         let reference = |part: PartRecord| PartReference { number: part.number, md5: part.md5, checksum: None };
         let complete = CompleteFile {
             rename: target.rename(actor),

@@ -17,7 +17,7 @@ use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{AppendSession, CreateSession, FinishSession, TreeChange};
 use onggi_cluster::metadata::tree::{self, SessionKind, SessionPartRecord, SessionRecord};
-use onggi_cluster::metadata::upload::NewPart;
+use onggi_cluster::metadata::upload::{self, NewPart};
 use onggi_tasks::spawn;
 use onggi_types::format::Record as _;
 
@@ -307,12 +307,29 @@ impl DriveService {
             }
         };
         claims.check(&digests)?;
+        if self.lost_parts.should_check(session.record.created_ms) {
+            Box::pin(self.abort_if_lost(actor, session.record.session)).await?;
+        }
         let session = session.record.session;
         let bytes = digests.bytes;
         let finish = |path, mode, rename, file| {
             TreeChange::FinishSession(FinishSession { session, path, mode, rename, bytes, file })
         };
         self.write_file(actor, target.clone(), &digests, etag, finish).await
+    }
+
+    /// Ends a session that has lost some of its bytes, with the error after which clients begin a new upload. The running
+    /// hash cannot go back, so they cannot send only those bytes again.
+    async fn abort_if_lost(&self, actor: &Actor, session: UploadId) -> Result<()> {
+        let parts = self.read_within(actor, move |view, scope| {
+            upload::query::parts(view, scope.tree.0.owner, scope.tree.0.bucket, session, 0, usize::MAX)
+        });
+        if self.lost_parts.find(&parts.await?).await?.is_none() {
+            return Ok(());
+        }
+        tracing::warn!(%session, "an upload to a drive is cancelled, because some of its bytes are lost");
+        self.abort_session(actor, session).await?;
+        Err(Error::Refused(Refusal::NoSuchSession))
     }
 
     /// Returns the stored byte ranges in order. No range is empty, and adjacent ranges are merged.

@@ -1,6 +1,7 @@
 //! The multipart service handles uploads in parts, and makes the checks before a part's data is accepted. The cluster's
 //! `apply` decides when an upload is complete, and creates the object.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use onggi_admission::ticket;
@@ -30,6 +31,7 @@ use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::drive::drive_bucket::DriveBucket;
 use crate::error::{Error, Result};
 use crate::fresh;
+use crate::lost_parts::LostParts;
 use crate::metadata_access::early_checks::{EarlyQuotaCheck, Headroom};
 use crate::metadata_access::{InBucket, MetadataAccess};
 use crate::name::ObjectTarget;
@@ -44,6 +46,7 @@ pub struct MultipartService {
     data: DataClient,
     objects: ObjectService,
     encryption: EncryptionService,
+    lost_parts: LostParts,
 }
 
 #[derive(Clone, Debug)]
@@ -117,8 +120,9 @@ impl MultipartService {
         data: DataClient,
         objects: ObjectService,
         encryption: EncryptionService,
+        lost_parts: LostParts,
     ) -> Self {
-        Self { metadata, data, objects, encryption }
+        Self { metadata, data, objects, encryption, lost_parts }
     }
 
     pub async fn create(
@@ -280,6 +284,9 @@ impl MultipartService {
         if let Some(name) = encryption.named_key() {
             self.encryption.require_key(principal.user, name).await?;
         }
+        if upload.as_ref().is_some_and(|upload| self.lost_parts.should_check(upload.initiated_ms)) {
+            Box::pin(self.check_parts(BucketSpace::new(owner, bucket.id), id, &options.parts)).await?;
+        }
         let complete = CompleteUpload {
             bucket: bucket.id,
             key: target.key.as_str().to_owned(),
@@ -315,6 +322,20 @@ impl MultipartService {
         }
         let expiry = expiry_after_write(rules, target.key.as_str(), &upload.tags)(&object);
         Ok(Written { object, expiry, encryption, alias: upload.options.alias() })
+    }
+
+    /// Refuses a listed part whose bytes are lost. The client can upload it again.
+    async fn check_parts(&self, range: BucketSpace, upload: UploadId, listed: &[PartReference]) -> Result<()> {
+        let read = self.metadata.read_owner(range.owner, move |view| {
+            upload::query::parts(view, range.owner, range.bucket, upload, 0, usize::MAX)
+        });
+        let listed: BTreeSet<u16> = listed.iter().map(|part| part.number).collect();
+        let mut parts = read.await?;
+        parts.retain(|part| listed.contains(&part.number));
+        match self.lost_parts.find(&parts).await? {
+            Some(number) => Err(Error::Refused(Refusal::InvalidPart { number })),
+            None => Ok(()),
+        }
     }
 
     /// Builds the response to a repeated completion. The first response took its fields from the upload record; this

@@ -1,9 +1,9 @@
-//! Tests uploads over files whose bytes the server has lost. They must store the bytes, although the file seems to have
-//! them.
+//! Tests uploads after the server has lost bytes that its records still name. An upload that succeeds must be readable.
 
 use std::fs;
 use std::path::PathBuf;
 
+use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -107,4 +107,57 @@ async fn the_sync_sends_the_unchanged_parts_of_an_edited_file_if_the_server_has_
     machine.write("edited", &bytes);
     assert_eq!(machine.sync()["done"]["uploaded"], 1);
     assert!(Client::sign_in(&node, "ana").await.get("/Docs/edited").await.body == bytes);
+}
+
+#[tokio::test]
+async fn an_upload_whose_first_piece_is_lost_does_not_become_a_file() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, "disk");
+    let node = place.start();
+    let ana = Client::for_user(&node, "ana").await;
+    let bytes = random_bytes(5, 1 << 20);
+    let half = bytes.len() / 2;
+    let broken = ana.begin_upload("resumable", bytes.len(), json!({ "path": "/broken" })).await;
+    assert_eq!(ana.put_piece(&broken, &bytes, 0, half).await.status, 308);
+
+    let node = lose_all_bytes(&place, node);
+    let ana = Client::sign_in(&node, "ana").await;
+    let whole = ana.begin_upload("resumable", bytes.len(), json!({ "path": "/whole" })).await;
+    assert_eq!(ana.put_piece(&whole, &bytes, 0, half).await.status, 308);
+    assert!(node.terminate().success());
+
+    let node = place.start();
+    let ana = Client::sign_in(&node, "ana").await;
+    assert_eq!(ana.put_piece(&broken, &bytes, half, bytes.len()).await.status, 404);
+    ana.put_piece(&whole, &bytes, half, bytes.len()).await.ok();
+    assert_eq!(ana.paths("/").await, ["/whole"]);
+}
+
+#[tokio::test]
+async fn a_multipart_upload_is_completed_only_after_its_lost_part_was_sent_again() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, "disk");
+    let node = place.start();
+    let client = node.s3_client();
+    client.create_bucket().bucket("bucket").send().await.unwrap();
+    let upload = client.create_multipart_upload().bucket("bucket").key("key").send().await.unwrap().upload_id.unwrap();
+    let bytes = random_bytes(6, 200_000);
+    let put_part = async |node: &Node| {
+        let part = node.s3_client().upload_part().bucket("bucket").key("key").upload_id(&upload).part_number(1);
+        part.body(bytes.clone().into()).send().await.unwrap().e_tag.unwrap()
+    };
+    let complete = async |node: &Node, etag: String| {
+        let parts =
+            CompletedMultipartUpload::builder().parts(CompletedPart::builder().part_number(1).e_tag(etag).build());
+        let request = node.s3_client().complete_multipart_upload().bucket("bucket").key("key").upload_id(&upload);
+        request.multipart_upload(parts.build()).send().await
+    };
+    let etag = put_part(&node).await;
+
+    let node = lose_all_bytes(&place, node);
+    let refused = complete(&node, etag).await.unwrap_err().into_service_error();
+    assert_eq!(refused.meta().code(), Some("InvalidPart"));
+    complete(&node, put_part(&node).await).await.unwrap();
+    let got = node.s3_client().get_object().bucket("bucket").key("key").send().await.unwrap();
+    assert!(got.body.collect().await.unwrap().into_bytes() == bytes);
 }
