@@ -111,7 +111,7 @@ pub enum Error {
     #[error("the cursor is not valid any more: list the folder again")]
     CursorReset,
     /// The version was replaced while it was being opened; resolve it again.
-    #[error("the version was replaced or deleted while it was being opened")]
+    #[error("the version was replaced or deleted while it was being opened, or its bytes are lost")]
     Vanished,
     /// The body is external, and its source cannot read it. Trying again does not help.
     #[error("the data of this object could not be taken over from the earlier store: {0}")]
