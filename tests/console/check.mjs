@@ -9,6 +9,8 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 
+// As in src/api/console/app/package.json (`engines`).
+const NODE_VERSION_MIN = 26
 const FIRST_LOAD_BYTES_MAX = 90_000
 // As in src/api/console/assets.rs.
 const COMPRESSED_FROM_BYTES = 512
@@ -17,10 +19,8 @@ const lints = process.argv.includes('--lint')
 // Both checks may run at once.
 const room = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'onggi-console', lints ? 'lint' : '')
 
-const [major, minor] = process.versions.node.split('.').map(Number)
-// The versions that Vite supports (package.json, `engines`).
-if (major < 20 || (major === 20 && minor < 19) || (major === 22 && minor < 12)) {
-  const line = `NOT TESTED: the web page builds with Node 20.19 or newer, this is ${process.versions.node}`
+if (Number.parseInt(process.versions.node) < NODE_VERSION_MIN) {
+  const line = `NOT TESTED: the web page builds with Node ${NODE_VERSION_MIN} or newer, this is ${process.versions.node}`
   console.log(line)
   if (process.env.ONGGI_NOT_TESTED) appendFileSync(process.env.ONGGI_NOT_TESTED, `${line}\n`)
   process.exit(0)

@@ -29,7 +29,7 @@
 {:else if session.state.is === 'out'}
   <SignIn />
 {:else if session.state.is === 'in'}
-  {@const { user, admin, bucketsOnly } = session.state}
+  {const { user, admin, bucketsOnly } = $derived(session.state)}
   <Shell {user} {admin} {bucketsOnly}>
     {#if route.page === 'drive'}
       <Drive path={route.path} />
@@ -74,7 +74,7 @@
     {:else if route.page === 'access'}
       {#key route.of}
         {#if route.of}
-          {@const { kind, name } = untrack(() => route.of!)}
+          {const { kind, name } = $derived(untrack(() => route.of!))}
           {#await managing(import('./pages/Identity.svelte')) then { default: Identity }}<Identity {kind} {name} />{:catch error}{@render failed(error)}{/await}
         {:else}
           {#await managing(import('./pages/Access.svelte')) then { default: Access }}<Access />{:catch error}{@render failed(error)}{/await}

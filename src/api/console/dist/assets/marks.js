@@ -1,1 +1,1 @@
-import{S as e}from"./words.js";var t=({public:t,object_lock:n,versioning:r})=>[...t?[e(`bucket_public`)]:[],...n?[e(`bucket_locked`)]:r===`enabled`?[e(`bucket_versions`)]:[],...r===`revisions`?[e(`bucket_drive`)]:[]];export{t};
+import{_r as e}from"./index.js";var t=({public:t,object_lock:n,versioning:r})=>[...t?[e(`bucket_public`)]:[],...n?[e(`bucket_locked`)]:r===`enabled`?[e(`bucket_versions`)]:[],...r===`revisions`?[e(`bucket_drive`)]:[]];export{t};

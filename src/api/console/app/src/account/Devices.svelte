@@ -60,7 +60,7 @@
 <Card title={t('passwords_title')}>
   <p>{t('passwords_text')}</p>
   {#if created}
-    {@const password = created.password ?? ''}
+    {const password = $derived(created.password ?? '')}
     <NewSecrets text={t('passwords_shown', { name: created.name })} secrets={[[t('signin_password'), password]]} />
     <p>{t('passwords_scan')}</p>
     <QrCode text={password} label={t('share_qr')} />

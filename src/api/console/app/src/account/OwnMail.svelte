@@ -37,6 +37,10 @@
     settings = found
   })
 
+  function want(kind: api.MailKind, isWanted: boolean) {
+    wanted = isWanted ? [...wanted, kind] : wanted.filter((other) => other !== kind)
+  }
+
   async function changeWith(second?: Second) {
     settings = await api.changeAddress(address.trim(), password, second)
     password = ''
@@ -73,7 +77,7 @@
     {/if}
     <div role="group" aria-label={t('mail_kinds')}>
       {#each kinds.filter((kind) => isAdmin || kind !== 'alarms') as kind (kind)}
-        <label><input type="checkbox" value={kind} bind:group={wanted} />{t(`mail_kind_${kind}`)}</label>
+        <label><input type="checkbox" bind:checked={() => wanted.includes(kind), (isWanted) => want(kind, isWanted)} />{t(`mail_kind_${kind}`)}</label>
       {/each}
     </div>
     <ShortForm submit={choose}>

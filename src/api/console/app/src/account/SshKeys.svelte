@@ -27,7 +27,7 @@
 
 {#if keys.error}<Waiting answer={keys} />{/if}
 {#if keys.value && (keys.value.sftp || keys.value.ssh_keys.length > 0)}
-  {@const { sftp, ssh_keys } = keys.value}
+  {const { sftp, ssh_keys } = $derived(keys.value)}
   <Card title={t('ssh_title')}>
     <p>{t(sftp ? 'ssh_text' : 'ssh_off')}</p>
     {#if sftp}

@@ -139,8 +139,8 @@
 <svelte:window {onkeydown} />
 
 {#snippet link(room: Room)}
-  {@const take = dragged.entries.length > 0 ? room.taker?.(dragged.entries) : undefined}
-  {@const count = news[room.page] ?? 0}
+  {const take = $derived(dragged.entries.length > 0 ? room.taker?.(dragged.entries) : undefined)}
+  {const count = $derived(news[room.page] ?? 0)}
   <a
     href={room.address}
     title={'title' in room ? harmless(room.title) : undefined}

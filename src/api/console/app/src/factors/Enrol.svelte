@@ -44,7 +44,7 @@
   {/if}
   <h3>{t('factor_passkey')}</h3>
   {#if ticket.passkey_options && api.knowsPasskeys}
-    {@const options = ticket.passkey_options}
+    {const options = $derived(ticket.passkey_options)}
     <ShortForm submit={() => add(async () => ({ action: 'add_passkey', name, passkey: await api.createPasskey(options) }))}>
       <Field label={t('factor_passkey_name')} required bind:value={name} />
       <Button type="submit">{t('factor_add_passkey')}</Button>

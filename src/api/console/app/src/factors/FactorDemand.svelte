@@ -23,9 +23,9 @@
 
 <Waiting answer={demand} />
 {#if demand.value}
-  {@const { required, authenticator, passkeys, isOverruled } = demand.value}
-  {@const action = required ? t('factor_waive') : t('factor_demand')}
-  {@const has = authenticator || Boolean(passkeys)}
+  {const { required, authenticator, passkeys, isOverruled } = $derived(demand.value)}
+  {const action = $derived(required ? t('factor_waive') : t('factor_demand'))}
+  {const has = $derived(authenticator || Boolean(passkeys))}
   <div>
     {#if name === undefined}
       <p>{required ? t('factor_all_must') : t('factor_all_may')}</p>

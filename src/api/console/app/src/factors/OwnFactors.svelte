@@ -20,7 +20,7 @@
 </script>
 
 {#snippet remove(name: string, change: api.Change)}
-  {@const title = t('factor_remove_named', { name })}
+  {const title = $derived(t('factor_remove_named', { name }))}
   <Button danger aria-label={title} onclick={() => (open = { title, change })}>{t('factor_remove')}</Button>
 {/snippet}
 
@@ -28,7 +28,7 @@
   <p>{t('factor_text')}</p>
   <Waiting answer={factors} />
   {#if factors.value}
-    {@const { authenticator, passkeys, recovery_codes: count } = factors.value}
+    {const { authenticator, passkeys, recovery_codes: count } = $derived(factors.value)}
     {#if authenticator || passkeys.length > 0}
       <ul>
         {#each passkeys as { id, name, origin, created } (id)}

@@ -29,7 +29,7 @@
 </script>
 
 {#if offer.passkey_options && knowsPasskeys}
-  {@const options = offer.passkey_options}
+  {const options = $derived(offer.passkey_options)}
   <Button weight="main" onclick={() => prove(async () => ({ passkey: await usePasskey(options) }))}>{t('factor_use_passkey')}</Button>
 {/if}
 <ShortForm submit={() => prove(async () => ({ otp }))}>

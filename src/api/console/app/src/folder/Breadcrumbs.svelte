@@ -24,7 +24,7 @@
 <nav aria-label={t('breadcrumbs')}>
   <ol>
     {#each steps as { title, address, drop }, index (address)}
-      {@const takes = isDragging && drop !== undefined}
+      {const takes = $derived(isDragging && drop !== undefined)}
       <li>
         <a
           href={address}

@@ -43,7 +43,7 @@
   <span class="marks">
     {#if stars.ids.has(entry.id)}<span class="star" role="img" aria-label={t('star_mark')}><Icon name="star" size={16} /></span>{/if}
     {#if entry.type === 'file' && entry.comments}
-      {@const text = t('mark_comments', { count: entry.comments })}
+      {const text = $derived(t('mark_comments', { count: entry.comments }))}
       <button type="button" tabindex="-1" class="comments" aria-label={text} title={text} onclick={(event) => (event.stopPropagation(), (dialogs.open = { is: 'comments', entry }))}>
         <Icon name="comment" size={16} />{entry.comments}
       </button>

@@ -259,7 +259,7 @@
   >
     <div class="row head" role="row" aria-rowindex="1">
       {#each columns as column (column)}
-        {@const sorted = order?.by === column}
+        {const sorted = $derived(order?.by === column)}
         <div role="columnheader" class={column} aria-sort={sorted ? (order?.down ? 'descending' : 'ascending') : undefined}>
           {#if sort}
             <button tabindex="-1" type="button" onclick={() => sortBy(column)}>
@@ -279,8 +279,8 @@
     >
       <div class="all" role="presentation" style:height="{topOf(entries.length + layout.columns - 1)}px">
         {#each rows as entry, offset (entry.id)}
-          {@const index = shown.from + offset}
-          {@const chosen = selection.ids.has(entry.id)}
+          {const index = $derived(shown.from + offset)}
+          {const chosen = $derived(selection.ids.has(entry.id))}
           <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus -->
           <div
             id="{grid}-{index}"

@@ -55,7 +55,7 @@
 </script>
 
 {#snippet context(entry: Entry)}
-  {@const line = lines[entry.id]}
+  {const line = $derived(lines[entry.id])}
   {#if line}<ContextLine {line} words={contents?.words ?? ''} />{/if}
 {/snippet}
 

@@ -70,10 +70,10 @@
     <div class="iam">
       <Waiting answer={lists} />
       {#if lists.value}
-        {@const policies = found(lists.value.policies)}
+        {const policies = $derived(found(lists.value.policies))}
         {#if filter || Object.values(lists.value).flat().length >= MANY}<Field label={t('iam_find')} type="search" bind:value={filter} />{/if}
         {#each ['User', 'Group'] as const as kind (kind)}
-          {@const items = found(lists.value[kind])}
+          {const items = $derived(found(lists.value[kind]))}
           <Card title={t(`iam_${kind}s`)}>
             {#if kind === 'User'}<p>{t('iam_text')}</p>{/if}
             <p>{t(`iam_${kind}s_text`)}</p>

@@ -290,7 +290,7 @@
   <ObjectPanel bucket={name} object={shown} among={entries} {may} {isGuest} close={() => (shown = null)} {changed} remove={(entry) => ((shown = null), void remove([entry]))} />
 {/if}
 {#if unwanted}
-  {@const { entries, count } = unwanted}
+  {const { entries, count } = $derived(unwanted)}
   <Dialog title={t('objects_delete')} close={() => (unwanted = null)}>
     <p>
       {count === null ? t('objects_counting') : t(count > COUNTED_MAX ? 'objects_sure_many' : 'objects_sure', { count: Math.min(count, COUNTED_MAX) })}

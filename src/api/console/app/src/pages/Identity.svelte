@@ -71,7 +71,7 @@
     <Waiting answer={known} />
   {/if}
   {#if known.value}
-    {@const { inline, attached, memberships, keys, others, policies } = known.value}
+    {const { inline, attached, memberships, keys, others, policies } = $derived(known.value)}
     <Card title={t('rights')}>
       {#if inline.length + attached.length > 0}
         <ul>

@@ -46,7 +46,7 @@
     {#if list.length > 0}
       <ul>
         {#each list as mention (mention)}
-          {@const entry = entryOf(mention)}
+          {const entry = $derived(entryOf(mention))}
           <Row
             name={entry.name}
             icon={iconOf(entry)}

@@ -47,10 +47,10 @@
   <Waiting answer={health} />
   <div class="cards">
     {#if health.value}
-      {@const { cluster, status } = health.value}
-      {@const machines = machinesOf(cluster, status, hosts.value)}
-      {@const disks = machines.flatMap(({ nodes, status }) => nodes.map(({ id, up }) => up && !status?.drives.find(({ node }) => node === id)?.failure))}
-      {@const room = status.safety.room_bytes}
+      {const { cluster, status } = $derived(health.value)}
+      {const machines = $derived(machinesOf(cluster, status, hosts.value))}
+      {const disks = $derived(machines.flatMap(({ nodes, status }) => nodes.map(({ id, up }) => up && !status?.drives.find(({ node }) => node === id)?.failure)))}
+      {const room = $derived(status.safety.room_bytes)}
       <Card title={t('overview_safety')}>
         <p class={['safety', { safe: isSafe(status.safety) }]}>{survivalOf(status.safety)}</p>
         <p class="note">
@@ -71,7 +71,7 @@
     {/if}
 
     {#if traffic.value}
-      {@const period = traffic.value}
+      {const period = $derived(traffic.value)}
       <p class="whole note"><strong>{t('traffic_period', { count: (period.bars.length * period.barMs) / 3_600_000 })}</strong> {period.gaps.join(' ')}</p>
       <Card title={t('server_tab_requests')}>
         <Bars {period} format={number} series={[{ name: t('traffic_requests'), field: 'requests', colour: 'clay' }]} />
@@ -103,7 +103,7 @@
     <Card title={t('overview_growth')}>
       {@render waiting(usage)}
       {#if usage.value}
-        {@const { first_day_ms, bytes: sizes } = usage.value}
+        {const { first_day_ms, bytes: sizes } = $derived(usage.value)}
         <Growth days={sizes.map((_, day) => dayOf(first_day_ms + day * DAY_MS))} {sizes} />
       {/if}
     </Card>

@@ -83,7 +83,7 @@
           <div class="row" style:top="{top}px">
             {#if heading}<h2>{heading}</h2>{/if}
             {#each photos.slice(from, to) as entry, offset (entry.id)}
-              {@const index = from + offset}
+              {const index = $derived(from + offset)}
               <button
                 type="button"
                 style:width="{side}px"

@@ -50,7 +50,7 @@
     <Requests />
   {:else}
     {#if overview.value}
-      {@const { cluster, status } = overview.value}
+      {const { cluster, status } = $derived(overview.value)}
       {#each troublesOf(cluster, status).filter(({ isUrgent }) => isUrgent) as { text } (text)}<Notice>{text}</Notice>{/each}
       <p>{safetyOf(status.safety)}</p>
     {/if}

@@ -129,7 +129,7 @@
       <input type="file" multiple hidden bind:this={input} onchange={picked} />
       <DropZone folder="" name={shown.shared.entry.name} />
     {:else}
-      {@const { entry, role } = shown.shared}
+      {const { entry, role } = $derived(shown.shared)}
       <div class="bar">
         <h1>{harmless(entry.name || nameOf(path))}</h1>
         {#if entry.type === 'folder'}

@@ -136,13 +136,13 @@
 </Page>
 
 {#if placing}
-  {@const some = placing}
-  {@const title = t('trash_restore_title', { count: some.length, name: some[0]?.name ?? '' })}
+  {const some = $derived(placing)}
+  {const title = $derived(t('trash_restore_title', { count: some.length, name: some[0]?.name ?? '' }))}
   <FolderPicker {title} action={t('trash_restore_here')} start={home} pick={(folder) => void restore(some, folder)} close={() => (placing = null)} />
 {/if}
 {#if sure}
-  {@const what = sure}
-  {@const title = what === 'all' ? t('trash_purge_all') : what.length === 1 && what[0] ? what[0].name : t('entries', { count: what.length })}
+  {const what = $derived(sure)}
+  {const title = $derived(what === 'all' ? t('trash_purge_all') : what.length === 1 && what[0] ? what[0].name : t('entries', { count: what.length }))}
   <ConfirmPurge {title} close={() => (sure = null)} purge={() => void purge(what)} />
 {/if}
 

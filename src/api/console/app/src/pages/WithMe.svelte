@@ -55,8 +55,8 @@
     {#if shared.folders && shared.folders.length > 0}
       <ul>
         {#each shared.folders as folder (folder.root)}
-          {@const { title: name, owner_title: owner, role, team, entry, space } = folder}
-          {@const since = t(space ? 'with_me_member_since' : 'with_me_since', { owner, date: shortDate(folder.since) })}
+          {const { title: name, owner_title: owner, role, team, entry, space } = $derived(folder)}
+          {const since = $derived(t(space ? 'with_me_member_since' : 'with_me_since', { owner, date: shortDate(folder.since) }))}
           <Row {name} address={entry ? `/with-me?preview=${encodeURIComponent(entry.path)}` : driveAddress(members.pathOf(folder))} icon={entry ? iconOf(entry) : space ? 'space' : 'folder'} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t(space ? 'with_me_space' : 'with_me_folder')} · {since}{team ? ` · ${team}` : ''}">
             {#if entry && role === 'editor'}
               <IconButton icon="upload" label={t('with_me_replace', { name })} onclick={() => pick(entry)} />

@@ -47,7 +47,7 @@
 
 <ul>
   {#each keys as key (key.access_key)}
-    {@const name = key.name || key.access_key}
+    {const name = $derived(key.name || key.access_key)}
     <Row {name} marks={marks(key)} note="{key.access_key} · {t('access_since', { date: dateTime(key.created) })}">
       {#snippet about()}
         {#if key.policy && !limitsOf(key.policy)}

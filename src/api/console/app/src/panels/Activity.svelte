@@ -43,8 +43,8 @@
 <Dialog title={t('activity_of', { name: shared.title(folder) })} {close} side>
   <ul>
     {#each events as event (event)}
-      {@const { entry, action, time } = event}
-      {@const parent = parentOf(entry.path)}
+      {const { entry, action, time } = $derived(event)}
+      {const parent = $derived(parentOf(entry.path))}
       <li>
         <Icon name={entry.type !== 'removed' ? iconOf(entry) : action === 'deleted' ? 'trash' : 'move'} />
         <div>

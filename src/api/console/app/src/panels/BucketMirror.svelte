@@ -64,7 +64,7 @@
   {#if hasMirror}
     <ul>
       {#each own as mirror (mirror.remote)}
-        {@const outbox = outboxOf(mirror)}
+        {const outbox = $derived(outboxOf(mirror))}
         <Row name={mirror.remote} marks={mirror.enabled ? [] : [t('server_disabled')]} note={noteOf(mirror, outbox)}>
           {#snippet about()}
             {#if outbox?.refusal}<Notice tone="warn">{outbox.refusal}</Notice>{/if}

@@ -59,7 +59,7 @@
 
 <Waiting answer={found} />
 {#if source}
-  {@const { objects_done: done, objects_total: count, bytes_done, bytes_total } = source}
+  {const { objects_done: done, objects_total: count, bytes_done, bytes_total } = $derived(source)}
   <Summary now={stateOf(source)} text={t('source_text')} />
   <Meter label={t('source_title')} part={bytes_total > 0 ? bytes_done : done} whole={bytes_total || count} />
   <p>{t(source.state === 'counting' ? 'source_counting' : 'source_progress', { done, count, part: bytes(bytes_done), size: bytes(bytes_total) })}</p>

@@ -94,7 +94,7 @@
   {#if list && list.length > 0}
     <ul>
       {#each list as one (one.comment)}
-        {@const name = one.author ?? t('author_deleted')}
+        {const name = $derived(one.author ?? t('author_deleted'))}
         <li>
           <div class="head">
             <p><strong>{name}</strong> <span>{dateTime(one.created)}{one.edited ? ` · ${t('comment_edited')}` : ''}</span></p>

@@ -93,8 +93,8 @@
 <Dialog title={entry.name} close={leave} {key} wide>
   <Waiting answer={read} />
   {#if read.value && original}
-    {@const { content } = read.value}
-    {@const name = ENCODINGS[original.encoding][0]}
+    {const { content } = $derived(read.value)}
+    {const name = $derived(ENCODINGS[original.encoding][0])}
     {#if !original.isIntact}
       <Notice>{t('edit_damaged', { encoding: name })}</Notice>
     {:else if original.isGuess}

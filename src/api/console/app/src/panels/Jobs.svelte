@@ -80,7 +80,7 @@
     </div>
   {/each}
   {#each copies.value ?? [] as { id, to, entries, entries_done } (id)}
-    {@const text = t('copy_running', { name: to.slice(to.lastIndexOf('/') + 1) })}
+    {const text = $derived(t('copy_running', { name: to.slice(to.lastIndexOf('/') + 1) }))}
     <div class="job" data-job="copy">
       <div class="words">
         <p>{text}</p>
@@ -92,8 +92,8 @@
     </div>
   {/each}
   {#each shown as transfer (transfer.id)}
-    {@const { id, state, incoming } = transfer}
-    {@const text = textOf(transfer)}
+    {const { id, state, incoming } = $derived(transfer)}
+    {const text = $derived(textOf(transfer))}
     <div class={['job', { bad: state === 'failed' }]} data-job={state}>
       <div class="words">
         <p>{text}</p>

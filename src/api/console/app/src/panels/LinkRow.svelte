@@ -35,7 +35,7 @@
 <li>
   {#if path}<p class="path">{harmless(typeof link.path === 'string' ? shared.location(link.path) : t('share_gone'))}</p>{/if}
   {#if link.url}
-    {@const url = link.url}
+    {const url = $derived(link.url)}
     <div class="address">
       <Button weight="main" onclick={() => copyText(url)}><Icon name="link" size={18} />{t('share_copy')}</Button>
       <input type="text" readonly value={url} aria-label={t('share_link')} onfocus={(event) => event.currentTarget.select()} />

@@ -84,7 +84,7 @@
 </div>
 <ul>
   {#each list as member (`${member.kind} ${member.name}`)}
-    {@const { kind, name } = member}
+    {const { kind, name } = $derived(member)}
     <Row {name} marks={kind === 'team' ? [t('member_kind_team')] : []} note="">
       <select aria-label={t('member_role_of', { name })} value={member.role} onchange={(event) => change(member, event.currentTarget)}>
         {#each roles as role (role)}<option value={role}>{t(`member_${role}`)}</option>{/each}

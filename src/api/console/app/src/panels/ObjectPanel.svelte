@@ -175,7 +175,7 @@
   {/if}
 </Dialog>
 {#if viewed}
-  {@const version = viewed}
+  {const version = $derived(viewed)}
   <Preview
     entry={fileOf(version, folder)}
     among={version.latest ? among : []}
@@ -184,7 +184,7 @@
   />
 {/if}
 {#if unwanted}
-  {@const { version, modified } = unwanted}
+  {const { version, modified } = $derived(unwanted)}
   <ConfirmPurge title={dateTime(modified)} close={() => (unwanted = null)} purge={() => purge(version)} />
 {/if}
 

@@ -49,7 +49,7 @@
       {/each}
       <div class="adders">
         {#each bucket.versioning === 'off' ? [false] : [false, true] as isNoncurrent (isNoncurrent)}
-          {@const add = () => rule.moves.push({ isNoncurrent, days: '', date: '', kept: '', storageClass: classes[0] ?? '' })}
+          {const add = () => rule.moves.push({ isNoncurrent, days: '', date: '', kept: '', storageClass: classes[0] ?? '' })}
           <Button onclick={add}>{t(isNoncurrent ? 'move_add_old' : 'move_add')}</Button>
         {/each}
       </div>
@@ -66,7 +66,7 @@
       <fieldset>
         <legend>{t('cors_methods')}</legend>
         {#each corsMethods as method (method)}
-          {@const toggle = () => (rule.methods = corsMethods.filter((one) => rule.methods.includes(one) !== (one === method)))}
+          {const toggle = () => (rule.methods = corsMethods.filter((one) => rule.methods.includes(one) !== (one === method)))}
           <label><input type="checkbox" checked={rule.methods.includes(method)} onchange={toggle} />{method}</label>
         {/each}
       </fieldset>

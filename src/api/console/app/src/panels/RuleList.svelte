@@ -68,7 +68,7 @@
 {#if rules.length > 0}
   <ul>
     {#each rules as rule, index (index)}
-      {@const { name, isOff, lines } = kind.describe(rule)}
+      {const { name, isOff, lines } = $derived(kind.describe(rule))}
       <Row {name} marks={isOff ? [t('server_disabled')] : []} note={lines.join(' ')}>
         <IconButton icon="pen" label={t('rule_edit', { name })} onclick={() => edit(rule, false)} />
         <IconButton icon="trash" label={t('rule_delete', { name })} onclick={() => remove(rule, name)} />

@@ -39,7 +39,7 @@
 {#await read(address)}
   <p>{t('loading')}</p>
 {:then { content, isCut, found }}
-  {@const { text, encoding, isIntact, isGuess } = chosen ? decodedAs(content, chosen, isCut) : found}
+  {const { text, encoding, isIntact, isGuess } = $derived(chosen ? decodedAs(content, chosen, isCut) : found)}
   <div class="view">
     <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
     <div class="text" tabindex="0" data-scrolls={form === 'table' && !isPlain ? 'across' : undefined}>

@@ -11,6 +11,6 @@
 
 <Waiting answer={usage} />
 {#if usage.value}
-  {@const { days, bytes, buckets } = usage.value}
+  {const { days, bytes, buckets } = $derived(usage.value)}
   <Growth {days} sizes={bucket === undefined ? bytes : (buckets.find(({ name }) => name === bucket)?.bytes ?? days.map(() => 0))} />
 {/if}

@@ -85,11 +85,11 @@
   {#if more}<Button onclick={() => load(list.at(-1)?.rev)}>{t('version_more')}</Button>{/if}
 </Dialog>
 {#if shown}
-  {@const { rev, size } = shown}
+  {const { rev, size } = $derived(shown)}
   <Preview entry={{ ...entry, rev, size }} among={[]} thumbnailOf={files.thumbnailAddress} addressOf={(path, inline) => files.contentAddress(path, { rev, inline })} close={() => (shown = null)} />
 {/if}
 {#if unwanted}
-  {@const revision = unwanted}
+  {const revision = $derived(unwanted)}
   <ConfirmPurge title={dateTime(revision.modified)} close={() => (unwanted = null)} purge={() => purge(revision)} />
 {/if}
 

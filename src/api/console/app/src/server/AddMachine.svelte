@@ -21,7 +21,7 @@
 
 <Dialog title={t('machine_add')} {close}>
   {#if made}
-    {@const token = made}
+    {const token = $derived(made)}
     {#if isLoopback(token.join)}<Notice tone="warn">{t('join_loopback', { address: token.join })}</Notice>{/if}
     <p role="status">{t('join_run', { date: dateTime(token.expires_ms) })}</p>
     <Command text={`export ONGGI_JOIN_TOKEN=${quoted(token.token)}\nonggi server --join ${quoted(token.join)}`} />

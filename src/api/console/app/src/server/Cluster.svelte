@@ -35,7 +35,7 @@
 
 <Waiting answer={overview} />
 {#if overview.value}
-  {@const { cluster, status } = overview.value}
+  {const { cluster, status } = $derived(overview.value)}
   <div class="top">
     <p class={{ safe: isSafe(status.safety) }}>{safetyOf(status.safety)}</p>
     <Button weight="main" onclick={() => (adding = true)}>{t('machine_add')}</Button>

@@ -39,7 +39,7 @@
     <div aria-live="polite">
       {#if isAsking}<p>{t('loading')}</p>{/if}
       {#if last}
-        {@const { person, problem } = last.answer}
+        {const { person, problem } = $derived(last.answer)}
         <ul>
           {#each last.answer.servers as server, place (place)}
             <Row name={server.url} note={server.problem ? '' : t('ldap_works')}>

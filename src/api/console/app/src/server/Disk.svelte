@@ -50,8 +50,8 @@
     </p>
     <!-- The last answer of a machine that has gone down stays for some seconds, so its sizes are not shown. -->
     {#if drive && node.up && !hasFailed}
-      {@const used = drive.chunks.live_bytes + drive.chunks.dead_bytes}
-      {@const free = drive.drive.free_bytes}
+      {const used = $derived(drive.chunks.live_bytes + drive.chunks.dead_bytes)}
+      {const free = $derived(drive.drive.free_bytes)}
       <Meter role="meter" label={name} part={used} whole={used + free} bad={isFull} />
       <p class="note">{t('disk_space', { used: bytes(used), free: bytes(free) })} · {notes.join(' · ')}</p>
     {:else}

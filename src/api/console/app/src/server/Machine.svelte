@@ -80,7 +80,7 @@
     {/each}
   </ul>
   {#if status}
-    {@const { scrub, repair } = status}
+    {const { scrub, repair } = $derived(status)}
     {#if repair.bytes_left > 0}
       <p class="note">
         {t('machine_repair', { size: bytes(repair.bytes_left) })}

@@ -29,7 +29,8 @@
 </script>
 
 {#if status.value?.server}
-  {@const { server, sent, waiting, refused, problem, refusals } = status.value}
+  {const server = $derived(status.value.server)}
+  {const { sent, waiting, refused, problem, refusals } = $derived(status.value)}
   <Card title={t('mail_title')}>
     <p>{t('mail_counts', { server, sent, waiting, refused })}</p>
     {#if problem}<Notice tone="warn">{diagnosis(status.value)}</Notice>{/if}

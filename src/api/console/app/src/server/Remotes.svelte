@@ -76,7 +76,7 @@
   <Waiting answer={found} />
   <ul>
     {#each found.value?.remotes ?? [] as remote (remote.name)}
-      {@const { name } = remote}
+      {const { name } = $derived(remote)}
       <Row {name} marks={remote.read_only ? [t('remote_read_only')] : []} note={noteOf(remote)}>
         {#snippet about()}{#each findings[name]?.texts ?? [] as text (text)}<Notice tone={findings[name]?.tone}>{text}</Notice>{/each}{/snippet}
         <Button aria-label={t('remote_check_of', { name })} aria-disabled={checked !== ''} onclick={() => check(name)}>{t(checked === name ? 'working' : 'remote_check')}</Button>

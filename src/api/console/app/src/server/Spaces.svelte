@@ -61,7 +61,7 @@
   <Waiting answer={spaces} />
   <ul>
     {#each spaces.value ?? [] as space (space.id)}
-      {@const name = space.title}
+      {const name = $derived(space.title)}
       <Row {name} marks={space.enabled ? [] : [t('server_disabled')]} note={usedOf(space.used_bytes, space.quota_bytes)}>
         <Button aria-label={t('space_edit', { name })} onclick={() => open(space)}>{t('edit')}</Button>
         <Button weight="quiet" danger aria-label={t('space_delete', { name })} onclick={() => erase(space)}>{t('delete')}</Button>
@@ -70,7 +70,7 @@
   </ul>
 </Card>
 {#if opened}
-  {@const space = opened}
+  {const space = $derived(opened)}
   <Dialog title={t('space_named', { name: space.title })} close={() => (opened = null)}>
     <Members space={space.name} />
     <ShortForm submit={() => save(space)}>

@@ -64,7 +64,7 @@
   <p>{t('tiers_text')}</p>
   <ul>
     {#each tiers as tier (tier.class)}
-      {@const name = tier.class}
+      {const name = $derived(tier.class)}
       <Row {name} marks={tier.draining ? [t('tier_draining')] : []} note={noteOf(tier)}>
         {#snippet about()}
           {#if tier.problem}<Notice tone={tier.reachable ? 'warn' : 'bad'}>{tier.problem}</Notice>{/if}

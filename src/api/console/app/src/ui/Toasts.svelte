@@ -20,7 +20,7 @@
     <div class={['toast', { bad: toast.bad }]}>
       <p>{toast.text}</p>
       {#if toast.action}
-        {@const { text, run } = toast.action}
+        {const { text, run } = $derived(toast.action)}
         <Button weight="quiet" onclick={() => (toasts.close(toast.id), run())}>{text}</Button>
       {/if}
       <IconButton icon="close" label={t('close')} onclick={() => toasts.close(toast.id)} />

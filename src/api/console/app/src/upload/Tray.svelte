@@ -82,7 +82,7 @@
           </li>
         {/each}
         {#each shown as upload (upload)}
-          {@const name = harmless(nameOf(upload.path))}
+          {const name = $derived(harmless(nameOf(upload.path)))}
           <li data-state={upload.state}>
             <div class="words">
               <p class="name" title={upload.path}>{name}</p>

@@ -1,1 +1,0 @@
-import{S as e}from"./words.js";function t({author:t,author_deleted:n,by_visitor:r}){return r?e(`author_visitor`):n?e(`author_deleted`):t??``}export{t};

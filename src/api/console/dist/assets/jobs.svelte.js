@@ -1,1 +1,0 @@
-import{st as e}from"./disclose-version.js";var t=e({copying:[],crossing:[],given:0});export{t};

@@ -1,1 +1,0 @@
-import{r as e}from"./errors.js";function t(t,r,{path:i,query:a,body:o,signal:s}={}){return e(t,n(r,i,a),o,s)}function n(e,t,n){let r=e.replace(/\{(\w+)\}/g,(e,n)=>encodeURIComponent(t[n])),i=Object.entries(n??{}).filter(([,e])=>e!==void 0);return i.length>0?`${r}?${new URLSearchParams(i)}`:r}export{t};
