@@ -405,8 +405,7 @@ test('a bucket of somebody else is opened by its name, and offers what is allowe
   await gil.checkAccessibility('opening by name')
   await page.keyboard.press('Escape')
 
-  let hold
-  const held = new Promise((resolve) => (hold = resolve))
+  const { promise: held, resolve: hold } = Promise.withResolvers()
   await page.route('**/team/list', hold)
   await open('team')
   await page.waitForSelector('[role=grid][aria-busy=true] ~ .grey i')

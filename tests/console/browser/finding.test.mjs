@@ -85,8 +85,7 @@ test('a search finds words in files, and shows their line as text', async () => 
   // As for a PDF, the first answer has no line. The hit is shown while the second answer is awaited.
   const entry = await (await post('/files/metadata', { path: '/minutes.md' })).json()
   const early = { hits: [{ entry, root: null, context: null }], has_more: false, indexing: false }
-  let release
-  const held = new Promise((resolve) => (release = resolve))
+  const { promise: held, resolve: release } = Promise.withResolvers()
   await page.route('**/files/search_contents', (route) =>
     route.request().postDataJSON().wait_for_context ? held.then(() => route.continue()) : route.fulfill({ json: early }),
   )

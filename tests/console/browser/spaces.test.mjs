@@ -88,8 +88,7 @@ test('a copy in a space shows how far it is', async () => {
   const { page } = bob
   const copies = [{ id: 'id:1', to: '/photos', entries: 100_000, entries_done: 25_000 }]
   const inSpace = (operation) => (url) => url.pathname === `/files/${operation}` && url.searchParams.has('root')
-  let release
-  const held = new Promise((resolve) => (release = resolve))
+  const { promise: held, resolve: release } = Promise.withResolvers()
   await page.route(inSpace('list_copies'), (route) => route.fulfill({ json: { copies } }))
   await page.route(inSpace('copy'), (route) => held.then(() => route.continue()))
   await enters(bob, 'sales')

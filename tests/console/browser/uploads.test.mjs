@@ -180,8 +180,7 @@ const PATIENCE_MS = 300_000
  * seen it begin.
  */
 async function holdBehind(bytes) {
-  let letGo
-  const free = new Promise((resolve) => (letGo = resolve))
+  const { promise: free, resolve: letGo } = Promise.withResolvers()
   await ana.page.route('**/files/upload/*', async (route) => {
     const begin = /bytes (\d+)-/.exec(route.request().headers()['content-range'] ?? '')?.[1]
     if (Number(begin) > bytes) await free
