@@ -100,7 +100,7 @@ def _install_python(folder: Path, requirements: Path) -> None:
 
 def _install_javascript(folder: Path) -> None:
     if shutil.which("npm") is None:
-        raise InstallError("npm is not installed; run: sudo apt-get install -y nodejs npm")
+        raise InstallError("npm is not installed; install Node.js 26 or newer, which includes it")
     shutil.copy(HERE / "javascript" / "package.json", folder)
     command = ["npm", "install", "--prefix", str(folder), "--no-audit", "--no-fund", "--no-package-lock", "--loglevel=error"]
     _run(command, " ".join(command))

@@ -4,6 +4,7 @@ const { generateKeyPairSync } = require('node:crypto')
 const { appendFileSync, readFileSync } = require('node:fs')
 const { createServer } = require('node:http')
 const { text } = require('node:stream/consumers')
+const { Provider } = require('oidc-provider')
 
 const [port, file] = process.argv.slice(2)
 const settings = () => JSON.parse(readFileSync(file, 'utf8'))
@@ -20,8 +21,7 @@ async function signIn(provider, request, response) {
   await provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } })
 }
 
-async function main() {
-  const { default: Provider } = await import(require.resolve('oidc-provider'))
+function main() {
   const { client, claims_in_token: claimsInToken } = settings()
   const provider = new Provider(`http://localhost:${port}`, {
     clients: [{ ...client, grant_types: ['authorization_code', 'refresh_token'] }],
