@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 150
     # The tests use Debian's packages, and need root for network namespaces, loop devices and FUSE.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --volume /dev:/dev
     env:
       XDG_CACHE_HOME: /cache
@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/cache@v4
         with:

@@ -85,7 +85,7 @@ fn tls_connector(ca_file: &Path) -> anyhow::Result<TlsConnector> {
     for certificate in CertificateDer::pem_file_iter(ca_file).with_context(|| format!("read {}", ca_file.display()))? {
         roots.add(certificate?)?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(TlsConnector::from(Arc::new(config.with_root_certificates(roots).with_no_client_auth())))
 }

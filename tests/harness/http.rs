@@ -28,7 +28,7 @@ pub fn tls_config(authorities: &[&Path]) -> ClientConfig {
     for path in authorities {
         roots.add(CertificateDer::from_pem_file(path).unwrap()).unwrap();
     }
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)

@@ -62,13 +62,14 @@ pub fn has_small_key_ranges() -> bool {
 }
 
 /// Cargo names the binary in a variable when it runs an integration test. A test that is started without Cargo finds
-/// the binary above its own directory, `deps`.
+/// the binary in a directory above its own.
 fn binary_path() -> PathBuf {
     if let Some(path) = std::env::var_os("CARGO_BIN_EXE_onggi") {
         return PathBuf::from(path);
     }
     let test = std::env::current_exe().unwrap();
-    test.parent().unwrap().with_file_name("onggi")
+    let mut candidates = test.ancestors().map(|directory| directory.join("onggi"));
+    candidates.find(|path| path.is_file()).expect("the binary is built")
 }
 
 /// Returns the command for a server on free ports. The caller may add flags and variables.

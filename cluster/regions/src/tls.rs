@@ -10,12 +10,12 @@ use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::id::{ClusterId, TokenId};
 use onggi_metadata::region::RegionRecord;
 use rustls::client::Resumption;
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use webpki::ring::{ECDSA_P256_SHA256, ECDSA_P384_SHA384};
+use webpki::aws_lc_rs::{ECDSA_P256_SHA256, ECDSA_P384_SHA384};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 /// The peer of a connection, as identified by its certificate during the handshake.
@@ -52,7 +52,7 @@ impl RegionTls {
 
     /// Returns the configuration for calls from these regions, and from clusters that this one has invited.
     pub fn server(&self, regions: &[RegionRecord]) -> Result<Arc<ServerConfig>> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(aws_lc_rs::default_provider());
         let known = regions.iter().map(|record| &record.region.authority);
         let roots = roots(known.chain([&self.credentials.authority]))?;
         let callers = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
@@ -71,7 +71,7 @@ impl RegionTls {
 
     /// Returns the configuration for calls to a region whose authority is pinned.
     pub fn client(&self, authority: &Bytes) -> Result<Arc<ClientConfig>> {
-        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_protocol_versions(&[&TLS13])
             .map_err(failed)?
             .with_root_certificates(roots([authority])?)

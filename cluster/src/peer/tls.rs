@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -53,7 +53,7 @@ pub struct TlsIdentity {
 
 impl TlsIdentity {
     pub fn for_member(credentials: &PeerCredentials) -> Result<Self> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(aws_lc_rs::default_provider());
         let roots = roots(credentials)?;
         let client = client(credentials, None)?;
         let callers = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
@@ -77,7 +77,7 @@ pub fn invited_client_config(credentials: &PeerCredentials, cluster: ClusterId) 
 }
 
 fn client(credentials: &PeerCredentials, any_member_of: Option<ClusterId>) -> Result<ClientConfig> {
-    let mut provider = ring::default_provider();
+    let mut provider = aws_lc_rs::default_provider();
     // The server takes the caller's first suite. AES-128 is faster than AES-256, and as strong as the key exchange.
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     let provider = Arc::new(provider);

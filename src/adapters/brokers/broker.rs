@@ -212,7 +212,7 @@ impl Broker {
         let chain = chain.map_err(|_| anyhow!("`client_cert` is not a certificate in PEM"))?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
         let key = key.map_err(|_| anyhow!("`client_key` is not an unencrypted private key in PEM"))?;
-        let pair = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider());
+        let pair = CertifiedKey::from_der(chain, key, &rustls::crypto::aws_lc_rs::default_provider());
         Ok(Some(Arc::new(pair.context("`client_cert` and `client_key` cannot be used together")?.into())))
     }
 

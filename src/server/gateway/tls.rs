@@ -16,7 +16,7 @@ use onggi_region_api::RegionApi;
 use onggi_regions::RegionCaller;
 use parking_lot::RwLock;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
@@ -69,7 +69,7 @@ impl Certificates {
     }
 
     pub fn server_config(self: &Arc<Self>) -> Result<Arc<ServerConfig>> {
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_cert_resolver(self.clone());
@@ -130,7 +130,7 @@ impl CertificateSource {
             CertificateSource::LocalAuthority { authority, names } => authority.issue(names)?,
         };
         let expiry_seconds = expiry_of(&chain)?;
-        let key = CertifiedKey::from_der(chain, private_key, &ring::default_provider())
+        let key = CertifiedKey::from_der(chain, private_key, &aws_lc_rs::default_provider())
             .context("the private key cannot be used with the certificate")?;
         Ok(LoadedCertificate { key: Arc::new(key), expiry_seconds, loaded: SystemTime::now(), modified })
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustls_pki_types::{CertificateDer, UnixTime};
-use webpki::ring::ECDSA_P256_SHA256;
+use webpki::aws_lc_rs::ECDSA_P256_SHA256;
 use webpki::{EndEntityCert, Error as WebpkiError, KeyUsage, anchor_from_trusted_cert};
 
 use crate::error::{ErrorKind, Result};

@@ -27,7 +27,7 @@ async fn a_peer_without_a_certificate_gets_no_response() {
     // With TLS, without a certificate.
     let mut roots = rustls::RootCertStore::empty();
     roots.add(cluster.authority.certificate().to_vec().into()).expect("a root");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
