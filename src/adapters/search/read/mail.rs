@@ -1,10 +1,10 @@
 //! Reads the text of a mail, or of all mails in an mbox file: the headers that mail programs show, the body, and the
 //! names and texts of the attachments. Attached PDFs are handed out, because another program reads them.
 
-use mail_parser::decoders::base64::base64_decode;
-use mail_parser::decoders::quoted_printable::quoted_printable_decode;
+use std::borrow::Cow;
+
 use mail_parser::mailbox::mbox::MessageIterator;
-use mail_parser::{Encoding, Message, MessageParser, MessagePart, MimeHeaders, PartType};
+use mail_parser::{Encoding, MessageParser, MessagePart, MessageRef, PartKind};
 
 use crate::read::{Format, Text, html, plain};
 use crate::words::PARAGRAPH;
@@ -49,13 +49,16 @@ pub fn attached_pdf(bytes: &[u8], mut number: usize) -> Option<Vec<u8>> {
     wanted
 }
 
-fn attached_pdfs<'a>(message: &'a Message<'_>, depth: usize) -> Vec<&'a [u8]> {
-    let mut pdfs = Vec::<&[u8]>::new();
-    for part in &message.parts {
-        match &part.body {
-            PartType::Message(attached) if depth < DEPTH_MAX => pdfs.extend(attached_pdfs(attached, depth + 1)),
-            PartType::Binary(bytes) | PartType::InlineBinary(bytes) if format_of(part, bytes) == Some(Format::Pdf) => {
-                pdfs.push(bytes);
+fn attached_pdfs(message: MessageRef<'_>, depth: usize) -> Vec<Cow<'_, [u8]>> {
+    let mut pdfs = Vec::new();
+    for part in message.parts() {
+        match part.kind() {
+            PartKind::Message(attached) if depth < DEPTH_MAX => pdfs.extend(attached_pdfs(attached, depth + 1)),
+            PartKind::Binary | PartKind::InlineBinary => {
+                let bytes = part.decoded();
+                if format_of(part, &bytes) == Some(Format::Pdf) {
+                    pdfs.push(bytes);
+                }
             }
             _ => {}
         }
@@ -63,14 +66,14 @@ fn attached_pdfs<'a>(message: &'a Message<'_>, depth: usize) -> Vec<&'a [u8]> {
     pdfs
 }
 
-fn format_of(part: &MessagePart<'_>, bytes: &[u8]) -> Option<Format> {
+fn format_of(part: MessagePart<'_>, bytes: &[u8]) -> Option<Format> {
     Format::detect(bytes, Format::claimed(part.attachment_name().unwrap_or_default(), ""))
 }
 
-fn each_message(bytes: &[u8], visit: &mut dyn FnMut(&Message<'_>)) {
+fn each_message(bytes: &[u8], visit: &mut dyn FnMut(MessageRef<'_>)) {
     let mut parse = |mail: &[u8]| {
         if let Some(message) = MessageParser::default().parse(mail) {
-            visit(&message);
+            visit(message.root());
         }
     };
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii_start();
@@ -90,7 +93,7 @@ pub fn has_attachments(text: &Text) -> bool {
     text.text.contains(&format!("{ATTACHMENT}: "))
 }
 
-fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
+fn append_message(message: MessageRef<'_>, text: &mut Text, depth: usize) {
     if depth >= DEPTH_MAX || text.is_full() {
         text.is_cut = true;
         return;
@@ -98,50 +101,48 @@ fn append_message(message: &Message<'_>, text: &mut Text, depth: usize) {
     let decoded = decoded_headers(message);
     let parsed_again = decoded.as_ref().and_then(|headers| MessageParser::default().parse_headers(headers.as_bytes()));
     match &parsed_again {
-        Some(headers) => append_headers(headers, headers.subject(), text),
+        Some(headers) => append_headers(headers.root(), headers.subject(), text),
         None => append_headers(message, repaired_subject(message).as_deref().or(message.subject()), text),
     }
     // The plain body is often only a note that the mail is in HTML, so both are read if they differ.
     let mut last_body = String::new();
-    for (id, part) in (0_u32..).zip(&message.parts) {
+    for part in message.parts() {
         if let Some(name) = part.attachment_name() {
             append_header(ATTACHMENT, Some(name), text);
         }
-        if message.html_body.contains(&id) || message.text_body.contains(&id) {
+        if part.in_html_body() || part.in_text_body() {
             let mut body = Text::default();
-            append_part(message, part, &mut body, depth);
+            append_part(part, &mut body, depth);
             if !last_body.split_whitespace().eq(body.text.split_whitespace()) {
                 text.push(&body.text);
                 text.is_cut |= body.is_cut;
             }
             last_body = body.text;
         } else {
-            append_part(message, part, text, depth);
+            append_part(part, text, depth);
         }
         text.separate(PARAGRAPH);
     }
 }
 
 /// Decodes the headers if they are not UTF-8. Old programs write them in the encoding of the body, and do not say so.
-fn decoded_headers(message: &Message<'_>) -> Option<String> {
-    let root = message.parts.first()?;
-    let raw = message.raw_message.get(root.offset_header as usize..root.offset_body as usize)?;
-    std::str::from_utf8(raw).is_err().then(|| plain::decode(raw, message.parts.iter().find_map(declared_encoding)))
+fn decoded_headers(message: MessageRef<'_>) -> Option<String> {
+    let raw = message.root_part().raw_headers();
+    std::str::from_utf8(raw).is_err().then(|| plain::decode(raw, message.parts().find_map(declared_encoding)))
 }
 
-fn declared_encoding(part: &MessagePart<'_>) -> Option<&'static encoding_rs::Encoding> {
+fn declared_encoding(part: MessagePart<'_>) -> Option<&'static encoding_rs::Encoding> {
     encoding_rs::Encoding::for_label_no_replacement(part.content_type()?.attribute("charset")?.as_bytes())
 }
 
-/// Decodes a subject again if it has broken characters. Programs cut a character between two encoded words (RFC 2047),
-/// or give its encoding a name of their own.
-fn repaired_subject(message: &Message<'_>) -> Option<String> {
+/// Decodes a subject again if it has broken characters. Some programs give its encoding a name of their own.
+fn repaired_subject(message: MessageRef<'_>) -> Option<String> {
     if !message.subject()?.contains(char::REPLACEMENT_CHARACTER) {
         return None;
     }
     let mut bytes = Vec::new();
     let mut follows_encoded = false;
-    for word in message.header_raw("Subject")?.split_whitespace() {
+    for word in std::str::from_utf8(message.headers().get("Subject")?.raw_value()).ok()?.split_whitespace() {
         let decoded = encoded_word(word);
         if !bytes.is_empty() && (!follows_encoded || decoded.is_none()) {
             bytes.push(b' ');
@@ -149,19 +150,19 @@ fn repaired_subject(message: &Message<'_>) -> Option<String> {
         follows_encoded = decoded.is_some();
         bytes.extend_from_slice(decoded.as_deref().unwrap_or(word.as_bytes()));
     }
-    Some(plain::decode(&bytes, message.parts.iter().find_map(declared_encoding)))
+    Some(plain::decode(&bytes, message.parts().find_map(declared_encoding)))
 }
 
 /// Returns the bytes of a word like `=?utf-8?B?7KeA?=`.
 fn encoded_word(word: &str) -> Option<Vec<u8>> {
     let (_charset, rest) = word.strip_prefix("=?")?.strip_suffix("?=")?.split_once('?')?;
-    match rest.split_once('?')? {
-        ("B" | "b", encoded) => base64_decode(encoded.as_bytes()),
-        (_, encoded) => quoted_printable_decode(encoded.replace('_', "=20").as_bytes()),
-    }
+    Some(match rest.split_once('?')? {
+        ("B" | "b", encoded) => Encoding::Base64.decode(encoded.as_bytes()).into_owned(),
+        (_, encoded) => Encoding::QuotedPrintable.decode(encoded.replace('_', "=20").as_bytes()).into_owned(),
+    })
 }
 
-fn append_headers(message: &Message<'_>, subject: Option<&str>, text: &mut Text) {
+fn append_headers(message: MessageRef<'_>, subject: Option<&str>, text: &mut Text) {
     append_header("Subject", subject, text);
     for (name, addresses) in [
         ("From", message.from()),
@@ -170,7 +171,7 @@ fn append_headers(message: &Message<'_>, subject: Option<&str>, text: &mut Text)
         ("Cc", message.cc()),
         ("Bcc", message.bcc()),
     ] {
-        let people = addresses.into_iter().flat_map(|addresses| addresses.iter());
+        let people = addresses.into_iter().flat_map(|addresses| addresses.mailboxes());
         let people: Vec<String> =
             people.map(|one| one.name().into_iter().chain(one.address()).collect::<Vec<_>>().join(" ")).collect();
         append_header(name, Some(&people.join(", ")), text);
@@ -188,22 +189,23 @@ fn append_header(name: &str, value: Option<&str>, text: &mut Text) {
     }
 }
 
-fn append_part(message: &Message<'_>, part: &MessagePart<'_>, text: &mut Text, depth: usize) {
-    match &part.body {
-        PartType::Text(body) => append_plain(part, guessed_text(message, part, body).as_deref().unwrap_or(body), text),
-        PartType::Html(body) => html::append(guessed_text(message, part, body).as_deref().unwrap_or(body), text),
-        PartType::Message(attached) => append_message(attached, text, depth + 1),
-        PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
-            if let Some(format) = format_of(part, bytes) {
-                text.append_file(bytes, format, depth + 1);
+fn append_part(part: MessagePart<'_>, text: &mut Text, depth: usize) {
+    match part.kind() {
+        PartKind::Text => append_plain(part, &text_of(part), text),
+        PartKind::Html => html::append(&text_of(part), text),
+        PartKind::Message(attached) => append_message(attached, text, depth + 1),
+        PartKind::Binary | PartKind::InlineBinary => {
+            let bytes = part.decoded();
+            if let Some(format) = format_of(part, &bytes) {
+                text.append_file(&bytes, format, depth + 1);
             }
         }
-        PartType::Multipart(_) => {}
+        PartKind::Multipart => {}
     }
 }
 
 /// With `delsp=yes`, a space at the end of a line says that the line was wrapped, perhaps inside a word (RFC 3676).
-fn append_plain(part: &MessagePart<'_>, body: &str, text: &mut Text) {
+fn append_plain(part: MessagePart<'_>, body: &str, text: &mut Text) {
     let deletes_spaces = part.content_type().and_then(|content_type| content_type.attribute("delsp"));
     if deletes_spaces.is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
         text.push(&body.replace(" \r\n", "").replace(" \n", ""));
@@ -212,21 +214,18 @@ fn append_plain(part: &MessagePart<'_>, body: &str, text: &mut Text) {
     }
 }
 
-/// Decodes a part again if it declares no encoding or the wrong one, as attached CSV files often do.
-fn guessed_text(message: &Message<'_>, part: &MessagePart<'_>, decoded: &str) -> Option<String> {
-    let is_broken = decoded.contains(char::REPLACEMENT_CHARACTER);
+/// Returns the text of a part. Guesses its encoding if it declares none or the wrong one, as attached CSV files often do.
+fn text_of(part: MessagePart<'_>) -> Cow<'_, str> {
+    let as_declared = part.text().unwrap_or_default();
+    let is_broken = as_declared.contains(char::REPLACEMENT_CHARACTER);
     // Any bytes are text in an encoding like Latin-1, also those of UTF-8.
-    let may_be_utf8 = !decoded.is_ascii() && declared_encoding(part).is_some_and(encoding_rs::Encoding::is_single_byte);
+    let may_be_utf8 =
+        !as_declared.is_ascii() && declared_encoding(part).is_some_and(encoding_rs::Encoding::is_single_byte);
     if !is_broken && !may_be_utf8 {
-        return None;
+        return as_declared;
     }
-    let raw = message.raw_message.get(part.offset_body as usize..part.offset_end as usize)?;
-    let bytes = match part.encoding {
-        Encoding::None => raw.to_vec(),
-        Encoding::Base64 => base64_decode(raw)?,
-        Encoding::QuotedPrintable => quoted_printable_decode(raw)?,
-    };
-    (is_broken || std::str::from_utf8(&bytes).is_ok()).then(|| plain::decode(&bytes, None))
+    let bytes = part.decoded();
+    if is_broken || std::str::from_utf8(&bytes).is_ok() { plain::decode(&bytes, None).into() } else { as_declared }
 }
 
 #[cfg(test)]
