@@ -1,6 +1,6 @@
 //! Consensus: one Raft group per partition, stored by the storage engine. Only this module may use `openraft`.
 //!
-//! The version of openraft is pinned exactly, because its alpha releases change the API. docs/internals/consensus.md
+//! The version of openraft is pinned exactly, because even its patch releases change the API. docs/internals/consensus.md
 //! lists the behaviours of openraft that this module works around.
 
 mod feed;
@@ -22,6 +22,7 @@ mod options;
 mod peer_service;
 mod placement_changes;
 mod promise;
+mod read_ahead;
 mod slow_disk;
 mod snapshot;
 mod snapshot_file;

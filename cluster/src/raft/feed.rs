@@ -13,7 +13,6 @@ use bytes::Bytes;
 use onggi_storage_engine::disk::WritePurpose;
 use openraft::RaftLogReader;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -266,7 +265,7 @@ impl Group {
             }
             self.health.admit(WritePurpose::Replicate)?;
             let appended = self.raft.append_entries(request).await;
-            if !matches!(appended.map_err(|error| self.internal("append", error))?, AppendEntriesResponse::Success) {
+            if appended.map_err(|error| self.internal("append", error))?.is_err() {
                 return Ok(FeedOutcome::Stuck);
             }
             self.wait_applied(last, self.options.commit_limit).await?;
@@ -302,7 +301,7 @@ impl Group {
             let matched = metrics.replication.as_ref().and_then(|members| *members.get(&node.0)?);
             matched.is_none_or(|matched| matched.index + LEARNER_BEHIND_MAX < last)
         };
-        let behind = metrics.membership_config.membership().learner_ids().map(NodeId).filter(is_behind);
+        let behind = metrics.membership_config.membership().non_write_voter_ids().map(NodeId).filter(is_behind);
         learners.extend(behind.filter(|node| self.network.peers.is_up(*node)));
         learners
     }

@@ -130,6 +130,11 @@ impl Confirmations {
         by_member.insert((group, peer), Arc::downgrade(&confirmed));
         confirmed
     }
+
+    /// Forgets the nodes that have left a group. openraft keeps their clients until their last calls have ended.
+    pub fn retain_members(&self, group: GroupId, is_member: impl Fn(NodeId) -> bool) {
+        self.by_member.lock().retain(|(of_group, node), _| *of_group != group || is_member(*node));
+    }
 }
 
 /// How often, and for how long, a leader must insist on an entry before it counts as lost. A leader that searches for
@@ -239,7 +244,7 @@ mod tests {
         let parent = StoredMembership::new(Some(FIRST), Membership::new_with_defaults(joint, [9]));
         let first = first_position(&parent);
         assert_eq!(first.membership.membership().get_joint_config(), &vec![BTreeSet::from([2, 3, 4])]);
-        assert_eq!(first.membership.membership().learner_ids().count(), 0);
+        assert_eq!(first.membership.membership().non_write_voter_ids().count(), 0);
     }
 
     #[test]

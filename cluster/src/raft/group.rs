@@ -58,7 +58,7 @@ pub(super) const RAFT_CORE_JOB: &str = "raft core";
 pub(super) type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>;
 
 pub(super) type GroupRaft = Raft<TypeConfig, StateMachine>;
-type WriteResult<T> = std::result::Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
+pub(super) type WriteResult<T> = std::result::Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 /// Configuration and shared components for opening a group.
 pub struct GroupOptions {
@@ -155,7 +155,9 @@ impl Group {
         let log_store = options.log_store;
         let log = Log::new(id, log_store.clone(), gate.clone());
         let log_size = log.size.clone();
-        let factory = NetworkFactory { group: id, network: options.network.clone(), gate: gate.clone() };
+        let state_machine = state_machine.reading_from(log.clone());
+        let heartbeat = options.raft.heartbeat;
+        let factory = NetworkFactory { group: id, network: options.network.clone(), gate: gate.clone(), heartbeat };
         let raft = Raft::new(node.0, options.config, factory, log, state_machine)
             .await
             .map_err(|fatal| Error::caused_by(ErrorKind::Internal, format!("open group {}", id.0), fatal))?;
@@ -386,7 +388,7 @@ impl Group {
     }
 
     /// Returns the last membership in the log, committed or not.
-    async fn membership(&self) -> Result<StoredMembership> {
+    pub(super) async fn membership(&self) -> Result<StoredMembership> {
         let membership = self.raft.with_raft_state(|state| (**state.membership_state.effective()).clone());
         membership.await.map_err(|fatal| self.internal("read the members", fatal))
     }

@@ -11,15 +11,17 @@ use std::time::Duration;
 
 use onggi_storage_engine::disk::WritePurpose;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::impls::EmptyNode;
+use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::{ChangeMembers, ServerState};
 use tokio::time::Instant;
 
-use super::group::{Group, GroupRaft};
+use super::group::{Group, GroupRaft, WriteResult};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::membership::groups::{VoterSets, majority};
-use crate::raft::options::{LogId, Membership, Vote};
+use crate::raft::options::{LogId, Membership, Payload, StoredMembership, TypeConfig, Vote};
 
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
 
@@ -36,7 +38,7 @@ impl Group {
 
     pub fn learners(&self) -> BTreeSet<NodeId> {
         let metrics = self.metrics.borrow_watched();
-        metrics.membership_config.membership().learner_ids().map(NodeId).collect()
+        metrics.membership_config.membership().non_write_voter_ids().map(NodeId).collect()
     }
 
     /// Whether no change of the members is in progress: there is one set of voters, and it is committed.
@@ -91,7 +93,7 @@ impl Group {
         let metrics = self.metrics.borrow_watched();
         let members = metrics.membership_config.membership();
         let stays = members.get_joint_config().last().is_some_and(|voters| voters.contains(&self.node.0))
-            || members.learner_ids().any(|learner| learner == self.node.0);
+            || members.non_write_voter_ids().any(|learner| learner == self.node.0);
         !stays && self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader
     }
 
@@ -199,7 +201,42 @@ impl Group {
         if self.members_are_settled() && self.voters() == voters {
             return self.require_leader("change the voters");
         }
-        self.change(ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|node| node.0).collect())).await
+        let new: BTreeSet<u64> = voters.into_iter().map(|node| node.0).collect();
+        let mut current = self.membership().await?;
+        // openraft would skip the joint membership if the majorities overlap. A takeover relies on it: a majority of the old
+        // voters must have learned of the change before the new ones can commit without them.
+        if let [old] = current.membership().get_joint_config().as_slice()
+            && *old != new
+        {
+            current = self.append_voter_sets(&current, vec![old.clone(), new.clone()]).await?;
+        }
+        if current.membership().get_joint_config().last() != Some(&new) {
+            return Err(Error::new(ErrorKind::Conflict, self.context("another change of the voters is in progress")));
+        }
+        self.append_voter_sets(&current, vec![new]).await.map(drop)
+    }
+
+    /// Commits a membership with these sets of voters, unless `current` has been replaced. The learners stay.
+    async fn append_voter_sets(
+        &self,
+        current: &StoredMembership,
+        sets: Vec<BTreeSet<u64>>,
+    ) -> Result<StoredMembership> {
+        let stays = |node: u64| {
+            !is_voter_in(current.membership(), NodeId(node)) || sets.iter().any(|voters| voters.contains(&node))
+        };
+        let nodes = current.membership().nodes().map(|(node, _)| *node).filter(|node| stays(*node));
+        let nodes: BTreeMap<u64, EmptyNode> = nodes.map(|node| (node, EmptyNode::new())).collect();
+        let next = Membership::new(sets, nodes).map_err(|cause| {
+            Error::caused_by(ErrorKind::Conflict, self.context("a new voter is not a learner"), cause)
+        })?;
+        let append = |raft: GroupRaft| {
+            let next = next.clone();
+            let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
+            async move { raft.append_membership(next, Payload::Blank, [unchanged]).await }
+        };
+        let log_id = self.write_membership(append).await?;
+        Ok(StoredMembership::new(Some(log_id), next))
     }
 
     /// Hands over leadership, and returns when this node knows that `to` leads. Fails with `Unavailable` after `limit`.
@@ -278,18 +315,37 @@ impl Group {
         self.metrics.borrow_watched().vote == *vote
     }
 
+    /// Adds or removes learners.
     async fn change(&self, change: ChangeMembers<u64, EmptyNode>) -> Result<()> {
-        // A leader that was removed from the voters leads until another node does. openraft treats it as a learner, and
-        // considers it a bug if a learner changes the members.
-        if !self.is_voter() {
-            return Err(Error::new(ErrorKind::NotLeader, self.context("change the members")));
-        }
+        let current = self.membership().await?;
+        self.network.confirmations.retain_members(self.id, |node| current.membership().get_node(&node.0).is_some());
         let append = |raft: GroupRaft| {
             let change = change.clone();
             async move { raft.change_membership(change, false).await }
         };
-        let changed = self.write("change the members", append).await?;
-        changed.map(|_| ()).map_err(|error| self.write_error("change the members", error))
+        self.write_membership(append).await.map(drop)
+    }
+
+    async fn write_membership<F>(&self, append: impl Fn(GroupRaft) -> F) -> Result<LogId>
+    where
+        F: Future<Output = WriteResult<ClientWriteResponse<TypeConfig>>>,
+    {
+        const OPERATION: &str = "change the members";
+        // A leader that was removed from the voters leads until another node does. openraft treats it as a learner, and
+        // considers it a bug if a learner changes the members.
+        if !self.is_voter() {
+            return Err(Error::new(ErrorKind::NotLeader, self.context(OPERATION)));
+        }
+        let mut written = self.write(OPERATION, &append).await?;
+        // A new leader must first commit an entry of its own term.
+        if let Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        ))) = written
+        {
+            self.wait_for_majority_read().await?;
+            written = self.write(OPERATION, &append).await?;
+        }
+        written.map(|response| response.log_id).map_err(|error| self.write_error(OPERATION, error))
     }
 
     /// Returns whether this node is a voter according to its own log, in either set during joint consensus. A voter

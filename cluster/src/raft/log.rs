@@ -5,6 +5,7 @@
 //! Invariant: votes, entries, truncations and purges go through the single queue of the store, in the order in which
 //! openraft issued them.
 
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -25,6 +26,7 @@ use crate::raft::group::Group;
 use crate::raft::linearizable::ReadGate;
 use crate::raft::log_size::LogSize;
 use crate::raft::options::{Entry, LogId, Payload, RaftOptions, TypeConfig, Vote};
+use crate::raft::read_ahead::ReadAhead;
 use crate::raft::snapshot::read_flushed;
 
 /// Entries are read in steps of this size, so that a long catch-up does not fill the memory.
@@ -40,11 +42,12 @@ pub struct Log {
     store: LogStore,
     gate: Arc<ReadGate>,
     pub(super) size: Arc<LogSize>,
+    pub(super) read_ahead: Arc<ReadAhead>,
 }
 
 impl Log {
     pub fn new(group: GroupId, store: LogStore, gate: Arc<ReadGate>) -> Self {
-        Self { group, store, gate, size: Arc::default() }
+        Self { group, store, gate, size: Arc::default(), read_ahead: Arc::default() }
     }
 
     /// Returns the first entries in the range, up to `bytes_max`, but at least one if there is any.
@@ -64,6 +67,22 @@ impl Log {
             decoded.push(entry);
         }
         Ok(decoded)
+    }
+
+    /// Reads a committed entry again. `step` keeps the entries after it for the next call.
+    pub(super) async fn reread(&self, log_id: LogId, step: &mut VecDeque<Entry>) -> io::Result<Entry> {
+        while let Some(entry) = step.pop_front() {
+            if entry.log_id == log_id {
+                return Ok(entry);
+            }
+        }
+        *step = self.read_step(log_id.index, u64::MAX, READ_STEP_BYTES_MAX).await?.into();
+        step.pop_front().filter(|entry| entry.log_id == log_id).ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("log of group {}: entry {log_id} is missing", self.group.0),
+            )
+        })
     }
 
     async fn log_id_at(&self, index: u64) -> io::Result<LogId> {
@@ -91,6 +110,7 @@ impl RaftLogReader<TypeConfig> for Log {
         Ok(entries)
     }
 
+    /// Returns the entries for `apply`, some of which may lack their commands (`read_ahead`).
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -101,7 +121,8 @@ impl RaftLogReader<TypeConfig> for Log {
             if from >= to {
                 return Ok::<_, io::Error>(None);
             }
-            let step = log.read_step(from, to, READ_STEP_BYTES_MAX).await?;
+            let mut step = log.read_step(from, to, READ_STEP_BYTES_MAX).await?;
+            log.read_ahead.admit(&mut step);
             let Some(last) = step.last() else { return Ok(None) };
             let next = last.log_id.index + 1;
             let entries = stream::iter(step.into_iter().map(Ok::<_, io::Error>));

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use onggi_types::error::{Error, Result};
 use onggi_types::format::{Decoder, Encoder};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use crate::id::GroupId;
 use crate::metadata::field::{Field, Record, unknown_variant};
@@ -30,6 +30,15 @@ pub struct VoteMessage {
     pub group: GroupId,
     #[field(by = RaftField)]
     pub request: VoteRequest,
+    /// Whether the candidate takes over at the request of the leader. The message does not name that leader, so
+    /// `leadership_transfer_from` is `None` in a request that was decoded.
+    pub is_transfer: bool,
+}
+
+impl VoteMessage {
+    pub fn new(group: GroupId, request: VoteRequest) -> Self {
+        Self { group, is_transfer: request.leadership_transfer_from.is_some(), request }
+    }
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
@@ -40,13 +49,11 @@ impl RaftField for VoteRequest {
     fn write_to(&self, encoder: &mut Encoder) {
         self.vote.write_to(encoder);
         self.last_log_id.write_to(encoder);
-        encoder.bool(self.leadership_transfer);
     }
 
     fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
         let vote = RaftField::read_from(decoder)?;
-        let last_log_id = RaftField::read_from(decoder)?;
-        Ok(Self { vote, last_log_id, leadership_transfer: decoder.bool()? })
+        Ok(Self::new(vote, RaftField::read_from(decoder)?))
     }
 }
 
@@ -236,11 +243,32 @@ pub fn decode_append(bytes: &Bytes) -> Result<(GroupId, AppendRequest)> {
     Ok((group, AppendRequest { vote, prev_log_id, entries, leader_commit }))
 }
 
-type AppendResponse = AppendEntriesResponse<TypeConfig>;
-
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("append answer")]
 pub struct AppendAnswer(#[field(by = RaftField)] pub AppendResponse);
+
+#[derive(Debug, PartialEq)]
+pub enum AppendResponse {
+    Success,
+    /// The receiver has accepted the entries only up to this one.
+    PartialSuccess(Option<LogId>),
+    /// The receiver lacks the entry before the first one of the request.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl AppendResponse {
+    /// Converts openraft's result of an append that ended at `last`.
+    pub fn new(result: AppendResult<TypeConfig>, last: Option<LogId>) -> Self {
+        match result {
+            Ok(accepted) if accepted == last => Self::Success,
+            Ok(accepted) => Self::PartialSuccess(accepted),
+            // Earlier releases could not read the hint, which only shortens the leader's search for the last common entry.
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
 
 impl RaftField for AppendResponse {
     fn write_to(&self, encoder: &mut Encoder) {
@@ -324,8 +352,8 @@ mod tests {
 
     #[test]
     fn bytes_of_version_1() {
-        let request = VoteRequest { vote: vote(false), last_log_id: Some(log_id()), leadership_transfer: true };
-        check(&VoteMessage { group: GROUP, request }, &[1, 7, 0xAC, 2, 2, 0, 1, 0xAB, 2, 1, 5, 1]);
+        let request = VoteRequest::new(vote(false), Some(log_id()));
+        check(&VoteMessage { group: GROUP, request, is_transfer: true }, &[1, 7, 0xAC, 2, 2, 0, 1, 0xAB, 2, 1, 5, 1]);
         let answer = VoteResponse { vote: vote(true), vote_granted: true, last_log_id: None };
         check(&VoteAnswer(answer), &[1, 0xAC, 2, 2, 1, 1, 0]);
         let request = TransferRequest::new(vote(true), 3, Some(log_id()));
@@ -356,13 +384,14 @@ mod append_message_tests {
     use bytes::Bytes;
 
     use onggi_types::format::Record;
-    use openraft::raft::AppendEntriesResponse;
 
     use crate::id::GroupId;
 
     use crate::peer::concatenate;
     use crate::raft::format::command_of;
-    use crate::raft::message::{AppendAnswer, AppendRequest, SHARED_BYTES_MIN, decode_append, encode_append};
+    use crate::raft::message::{
+        AppendAnswer, AppendRequest, AppendResponse, SHARED_BYTES_MIN, decode_append, encode_append,
+    };
     use crate::raft::options::{EncodedCommand, Entry, LeaderId, LogId, Payload as EntryPayload, Vote};
 
     fn log_id(index: u64) -> LogId {
@@ -405,10 +434,10 @@ mod append_message_tests {
         }
         let higher = Vote { leader_id: LeaderId { term: 9, node_id: 3 }, committed: false };
         for (answer, bytes) in [
-            (AppendEntriesResponse::Success, &[1, 0][..]),
-            (AppendEntriesResponse::PartialSuccess(Some(log_id(5))), &[1, 1, 1, 2, 1, 5]),
-            (AppendEntriesResponse::Conflict, &[1, 2]),
-            (AppendEntriesResponse::HigherVote(higher), &[1, 3, 9, 3, 0]),
+            (AppendResponse::Success, &[1, 0][..]),
+            (AppendResponse::PartialSuccess(Some(log_id(5))), &[1, 1, 1, 2, 1, 5]),
+            (AppendResponse::Conflict, &[1, 2]),
+            (AppendResponse::HigherVote(higher), &[1, 3, 9, 3, 0]),
         ] {
             let answer = AppendAnswer(answer);
             assert_eq!(answer.to_bytes().as_ref(), bytes);

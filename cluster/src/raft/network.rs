@@ -18,8 +18,7 @@ use openraft::impls::EmptyNode;
 use openraft::network::RPCOption;
 use openraft::network::v2::RaftNetworkV2;
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -34,9 +33,10 @@ use crate::raft::floor::{Confirmations, Confirmed};
 use crate::raft::format::command_of;
 use crate::raft::linearizable::ReadGate;
 use crate::raft::message::{
-    AppendAnswer, AppendRequest, TransferAnswer, TransferMessage, VoteAnswer, VoteMessage, encode_append,
+    AppendAnswer, AppendRequest, AppendResponse, TransferAnswer, TransferMessage, VoteAnswer, VoteMessage,
+    encode_append,
 };
-use crate::raft::options::{LogId, TypeConfig, Vote};
+use crate::raft::options::{LogId, Membership, TypeConfig, Vote};
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::snapshot_send::{self, SentSnapshots};
 
@@ -44,7 +44,7 @@ type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeC
 
 type RpcError = RPCError<TypeConfig>;
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type AppendResult = Result<openraft::raft::AppendResult<TypeConfig>, RpcError>;
 
 /// The most appends in flight from one group to one follower. Proposals are mostly sent one by one, and those beyond
 /// this number miss the follower's next sync.
@@ -62,7 +62,7 @@ pub struct Network {
     /// Time limit for the answer to an append.
     pub append_limit: Duration,
     budgets: AppendBudgets,
-    confirmations: Confirmations,
+    pub(super) confirmations: Confirmations,
     /// When each node last refused entries because its disk was full.
     full_at: Mutex<HashMap<NodeId, Instant>>,
     /// Whether each node that answers has the free space to take all entries.
@@ -98,6 +98,8 @@ pub struct NetworkFactory {
     pub group: GroupId,
     pub network: Arc<Network>,
     pub gate: Arc<ReadGate>,
+    /// The interval of heartbeats.
+    pub heartbeat: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -106,7 +108,13 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> PeerGroup {
         let peer = NodeId(target);
         let confirmed = self.network.confirmations.for_member(self.group, peer);
-        PeerGroup { group: self.group, peer, network: self.network.clone(), confirmed, gate: self.gate.clone() }
+        let network = self.network.clone();
+        PeerGroup { group: self.group, peer, network, confirmed, gate: self.gate.clone(), abandon_after: None }
+    }
+
+    /// openraft sends a member one heartbeat at a time. One that is lost must not hold up the next, for which a read may wait.
+    async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> PeerGroup {
+        PeerGroup { abandon_after: Some(self.heartbeat), ..self.new_client(target, node).await }
     }
 }
 
@@ -118,6 +126,8 @@ pub struct PeerGroup {
     pub network: Arc<Network>,
     confirmed: Arc<Confirmed>,
     gate: Arc<ReadGate>,
+    /// How long to wait for the answer to an append, if that is less than the limit after which the call counts as failed.
+    abandon_after: Option<Duration>,
 }
 
 impl PeerGroup {
@@ -161,23 +171,27 @@ impl PeerGroup {
         SentAppend { answer, target: self, term, previous, last, _permit: permit }
     }
 
-    fn append(
-        &self,
-        request: AppendRequest,
-    ) -> impl Future<Output = Result<AppendEntriesResponse<TypeConfig>, RpcError>> + Send + use<> {
+    fn append(&self, request: AppendRequest) -> impl Future<Output = Result<AppendResponse, RpcError>> + Send + use<> {
         // Record the commit here, because openraft sends it to the other members before it passes it to the log.
         if let Some(committed) = request.leader_commit {
             self.gate.record_sent_commit(committed.index);
         }
         let payload = encode_append(self.group, &request);
         let answer = self.call(Method::RAFT_APPEND, payload, self.network.append_limit);
-        async move { Ok(decode::<AppendAnswer>(&answer.await?)?.0) }
+        let abandon_after = self.abandon_after;
+        async move {
+            let answer = match abandon_after {
+                Some(limit) => tokio::time::timeout(limit, answer).await.map_err(|late| NetworkError::new(&late))?,
+                None => answer.await,
+            };
+            Ok(decode::<AppendAnswer>(&answer?)?.0)
+        }
     }
 }
 
 /// An append that waits for its answer.
 struct SentAppend {
-    answer: BoxFuture<'static, Result<AppendEntriesResponse<TypeConfig>, RpcError>>,
+    answer: BoxFuture<'static, Result<AppendResponse, RpcError>>,
     target: PeerGroup,
     term: u64,
     previous: Option<LogId>,
@@ -194,21 +208,19 @@ impl SentAppend {
             Ok(Ok(last))
         };
         match (self.answer.await?, self.previous) {
-            (AppendEntriesResponse::Success, _) => confirmed(self.last),
-            (AppendEntriesResponse::PartialSuccess(last), _) => confirmed(last),
-            (AppendEntriesResponse::HigherVote(vote), _) => Ok(Err(StreamAppendError::HigherVote(vote))),
-            (AppendEntriesResponse::Conflict, Some(previous))
-                if self.target.confirmed.has(self.term, previous.index) =>
-            {
+            (AppendResponse::Success, _) => confirmed(self.last),
+            (AppendResponse::PartialSuccess(last), _) => confirmed(last),
+            (AppendResponse::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+            (AppendResponse::Conflict, Some(previous)) if self.target.confirmed.has(self.term, previous.index) => {
                 let node = self.target.peer.0;
                 let group = self.target.group.0;
                 let entry = previous.index;
                 tracing::debug!(node, group, entry, "a disk lacks an entry that it has confirmed");
                 Err(Unreachable::from_string("the peer lacks an entry that it has confirmed").into())
             }
-            (AppendEntriesResponse::Conflict, Some(previous)) => Ok(Err(StreamAppendError::Conflict(previous))),
+            (AppendResponse::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
             // There is no entry before the first one that could be in conflict.
-            (AppendEntriesResponse::Conflict, None) => {
+            (AppendResponse::Conflict, None) => {
                 Err(Unreachable::from_string("the peer reported a conflict before the first entry").into())
             }
         }
@@ -231,13 +243,8 @@ pub(super) fn decode<R: Record>(answer: &Bytes) -> Result<R, RpcError> {
 impl RaftNetworkV2<TypeConfig> for PeerGroup {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendRequest,
-        _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let _permit = self.network.budgets.take(self.peer, entry_bytes(&request)).await;
-        self.append(request).await
+    async fn append_entries(&mut self, request: AppendRequest, _option: RPCOption) -> AppendResult {
+        self.clone().send_append(request).await.result().await
     }
 
     /// Sends several appends at a time, and returns their answers in the order of the requests.
@@ -261,7 +268,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let message = VoteMessage { group: self.group, request };
+        let message = VoteMessage::new(self.group, request);
         Ok(self.call_and_decode::<VoteAnswer>(Method::RAFT_VOTE, &message, option.soft_ttl()).await?.0)
     }
 
@@ -271,7 +278,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let message = VoteMessage { group: self.group, request };
+        let message = VoteMessage::new(self.group, request);
         Ok(self.call_and_decode::<VoteAnswer>(Method::RAFT_PRE_VOTE, &message, option.soft_ttl()).await?.0)
     }
 
@@ -287,7 +294,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<CommittedLeaderId, u64, EmptyNode, SnapshotData>,
+        snapshot: Snapshot<CommittedLeaderId, Membership, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
@@ -303,7 +310,7 @@ fn entry_bytes(request: &AppendRequest) -> usize {
     request.entries.iter().map(|entry| command_of(entry).len()).sum()
 }
 
-fn last_log_id(request: &AppendRequest) -> Option<LogId> {
+pub(super) fn last_log_id(request: &AppendRequest) -> Option<LogId> {
     request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 

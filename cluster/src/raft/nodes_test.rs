@@ -398,6 +398,22 @@ fn a_follower_knows_when_it_is_overdue_or_leaving() {
     });
 }
 
+/// One of two voters may take over alone, if its log says that the other cannot have committed anything without it.
+#[test]
+fn a_third_voter_is_added_only_with_both_old_voters() {
+    simulate(1, async || {
+        let mut nodes = Nodes::start_as_voters().await;
+        let leader = nodes.leader().await.clone();
+        let others: Vec<_> = ALL.into_iter().filter(|node| *node != leader.node).collect();
+        leader.change_voters(BTreeSet::from([leader.node, others[0]])).await.expect("removes");
+        leader.add_learner(others[1]).await.expect("adds");
+        nodes.kill(others[0]).await;
+        let _ = tokio::time::timeout(LIMIT, leader.change_voters(BTreeSet::from(ALL))).await;
+        assert_eq!(leader.membership().await.expect("runs").membership().get_joint_config().len(), 2);
+        assert!(!leader.members_are_settled());
+    });
+}
+
 #[test]
 fn a_group_is_retired_and_comes_back() {
     simulate(1, async || {
@@ -464,9 +480,9 @@ fn a_voter_that_left_and_rejoined_votes_for_no_shorter_log() {
                 let request = VoteRequest {
                     vote: Vote { leader_id: LeaderId { term: 10, node_id: CLARA.0 }, committed: false },
                     last_log_id: last,
-                    leadership_transfer: false,
+                    leadership_transfer_from: None,
                 };
-                let message = VoteMessage { group: GroupId(1), request }.to_bytes();
+                let message = VoteMessage::new(GroupId(1), request).to_bytes();
                 let answer =
                     nodes.network.peers(CLARA).call(BERTA, method, vec![message], LIMIT).await.expect("answers");
                 let VoteAnswer(answer) = VoteAnswer::from_bytes(&answer).expect("is an answer");

@@ -72,7 +72,8 @@ impl RaftOptions {
             heartbeat_interval: self.heartbeat.as_millis() as u64,
             // `HeartbeatTimer` times heartbeats and elections, for all groups together.
             enable_tick: false,
-            // Without ticks, these have only two effects: a follower refuses votes for the longer time after an append,
+            enable_elect: false,
+            // Without its timers, these have only two effects: a follower refuses votes for the longer time after an append,
             // and a candidate waits for votes for the shorter one. Neither exceeds the shortest election timeout of
             // followers, so that the first candidate is not refused.
             election_timeout_min: self.election_min.as_millis() as u64 * 2 / 3,
@@ -80,10 +81,8 @@ impl RaftOptions {
             enable_pre_vote: Some(true),
             // Pause between attempts to reach a follower that is down. Each leader makes its own attempts, and a node
             // may lead hundreds of groups.
-            backoff: "200ms ...1s".to_owned(),
-            // A restored leader does not append an entry. Entries that were acknowledged just before a power loss (in
-            // the log, but after the unsynced `committed`) would not be readable until the next write. An election
-            // always commits a blank entry after them.
+            backoff: Some("200ms ...1s".to_owned()),
+            // A former leader would campaign at its start, before `HeartbeatTimer` has checked that it may.
             enable_leader_restore: Some(false),
             // `GroupSet` requests snapshots when more of the state was flushed (`snapshot`).
             snapshot_policy: SnapshotPolicy::Never,
@@ -96,7 +95,7 @@ impl RaftOptions {
             api_channel_size: Some(8192),
             notification_channel_size: Some(8192),
             // No delay, because the log store itself batches the appends of all groups.
-            api_batch_linger_ms: 0,
+            api_batch_linger_ms: Some(0),
             ..Config::default()
         };
         let config = config
@@ -125,7 +124,7 @@ pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 
 pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 
-pub type Payload = openraft::EntryPayload<EncodedCommand, u64, EmptyNode>;
+pub type Payload = openraft::EntryPayload<EncodedCommand, Membership>;
 
 pub type Membership = openraft::Membership<u64, EmptyNode>;
 

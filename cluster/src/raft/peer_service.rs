@@ -13,7 +13,6 @@ use onggi_types::format::Record;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::AppendEntriesResponse;
 use openraft::storage::Snapshot;
 use tokio::sync::Semaphore;
 
@@ -22,8 +21,10 @@ use super::group::Group;
 use super::group_set::GroupSet;
 use super::heartbeats::answer_heartbeat;
 use super::message::{
-    SnapshotBegin, SnapshotBegun, SnapshotBlock, SnapshotEnd, TransferAnswer, TransferMessage, VoteAnswer, VoteMessage,
+    AppendResponse, SnapshotBegin, SnapshotBegun, SnapshotBlock, SnapshotEnd, TransferAnswer, TransferMessage,
+    VoteAnswer, VoteMessage,
 };
+use super::network::last_log_id;
 use super::snapshot::SnapshotData;
 use super::snapshot_file::SnapshotFile;
 use super::snapshot_receive::{Form, Received, SnapshotReceiver};
@@ -35,8 +36,8 @@ use crate::raft::options::{SnapshotMeta, TypeConfig, Vote};
 
 type Answer = BoxFuture<'static, Result<Payload>>;
 
-/// The most appends, over all groups, that were answered early and that openraft keeps until its next sync. Reads send
-/// them at an unlimited rate, and a disk may hang for ever. Further appends wait for the sync, which makes the leader
+/// The most appends, over all groups, that were answered early and that openraft has not handled yet. Reads send
+/// them at an unlimited rate, and a disk may hang for ever. Further appends wait for openraft, which makes the leader
 /// wait too.
 const ANSWERED_EARLY_MAX: usize = 1024;
 
@@ -100,6 +101,7 @@ impl Service {
             request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
         )?;
         group.admit_entries(request.prev_log_id.as_ref(), &request.entries)?;
+        let last = last_log_id(&request);
         if can_answer_early(&group, &request)
             && let Ok(permit) = self.answered_early.clone().try_acquire_owned()
         {
@@ -107,26 +109,24 @@ impl Service {
             group.election_timer.on_leader_heard();
             // Pass the request to openraft anyway, so that the group learns what is committed.
             spawn(enqueue_now(async move {
-                let answer = group.raft.append_entries(request).await;
+                let answer = group.raft.append_entries(request).await.map(|result| AppendResponse::new(result, last));
                 drop(permit);
                 encode_answer(&group, answer.map(AppendAnswer))
             }));
-            return Ok(ready(Ok(vec![AppendAnswer(AppendEntriesResponse::Success).to_bytes()])).boxed());
+            return Ok(ready(Ok(vec![AppendAnswer(AppendResponse::Success).to_bytes()])).boxed());
         }
         let term = request.vote.leader_id.term;
         let previous = request.prev_log_id;
         Ok(enqueue_now(async move {
-            let answer = group.raft.append_entries(request).await;
+            let answer = group.raft.append_entries(request).await.map(|result| AppendResponse::new(result, last));
             match (&answer, previous) {
-                (Ok(AppendEntriesResponse::Conflict), Some(previous)) => {
-                    group.refusals.record_refusal(term, previous.index)
-                }
-                (Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)), _) => {
+                (Ok(AppendResponse::Conflict), Some(previous)) => group.refusals.record_refusal(term, previous.index),
+                (Ok(AppendResponse::Success | AppendResponse::PartialSuccess(_)), _) => {
                     group.refusals.record_acceptance()
                 }
                 _ => {}
             }
-            if !matches!(answer, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
+            if !matches!(answer, Err(_) | Ok(AppendResponse::HigherVote(_))) {
                 group.election_timer.on_leader_heard();
             }
             encode_answer(&group, answer.map(AppendAnswer))
@@ -139,9 +139,14 @@ impl Service {
     }
 
     fn vote(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
-        let message = VoteMessage::from_bytes(&payload)?;
+        let mut message = VoteMessage::from_bytes(&payload)?;
         let group = self.group_led_by(from, message.group, &message.request.vote)?;
         group.health.admit(WritePurpose::Vote)?;
+        // openraft ends the lease only of the leader that the request names. No read relies on a lease, so a transfer may
+        // end that of any leader.
+        if message.is_transfer {
+            message.request.leadership_transfer_from = Some(group.metrics.borrow_watched().vote);
+        }
         if let Some(refusal) = group.refuse_by_promise(&message.request) {
             return Ok(ready(Ok(vec![VoteAnswer(refusal).to_bytes()])).boxed());
         }
@@ -265,8 +270,8 @@ async fn install(group: Arc<Group>, received: Received, file: SnapshotFile) -> R
     Ok(vote)
 }
 
-/// Whether the request has a commit of a later term than its leader, which cannot know of it. openraft 0.10.0-alpha.37
-/// sends such a request when a replication stream outlives its leader's term on a node that leads again. The receiver
+/// Whether the request has a commit of a later term than its leader, which cannot know of it. Earlier releases
+/// send such a request when a replication stream outlives its leader's term on a node that leads again. The receiver
 /// would apply entries that were overwritten.
 fn is_from_stale_stream(request: &AppendRequest) -> bool {
     let leader = request.vote.leader_id;
@@ -274,8 +279,8 @@ fn is_from_stale_stream(request: &AppendRequest) -> bool {
 }
 
 /// Returns whether an append can be answered without openraft: it has no entries, follows one that is synced here, and
-/// comes from the leader that has this node's vote. Reads confirm the leader with such appends, and openraft would
-/// answer only after syncing all *later* entries too.
+/// comes from the leader that has this node's vote. Reads confirm the leader with such appends, and openraft may
+/// be busy with the appends before them.
 fn can_answer_early(group: &Group, request: &AppendRequest) -> bool {
     if !request.entries.is_empty() {
         return false;
@@ -385,9 +390,9 @@ mod tests {
                 answer.now_or_never().is_some_and(|answer| answer.is_ok())
             };
             assert!((0..ANSWERED_EARLY_MAX).all(|_| is_early()));
-            tokio::time::sleep(Duration::from_millis(100)).await;
             assert!(!is_early(), "openraft still has all of them");
-            nodes.until("the sync has ended", |_| is_early()).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            assert!(is_early(), "openraft waits for the sync of a later entry");
         });
     }
 

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the applied position never changes without the records of its entry. Replies are sent after the write.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
@@ -32,8 +33,10 @@ use crate::raft::format::AppliedRecord;
 use crate::raft::group_keys::GroupKeys;
 use crate::raft::group_members::voter_sets;
 use crate::raft::linearizable::ReadGate;
+use crate::raft::log::Log;
 use crate::raft::options::{Applied, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::raft::placement_changes::PlacementChanges;
+use crate::raft::read_ahead::lacks_command;
 use crate::raft::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, Snapshots};
 use crate::store_view::StoreView;
 
@@ -54,6 +57,8 @@ pub struct StateMachine {
     blob_changes: BlobChanges,
     pub(super) placement_changes: Arc<PlacementChanges>,
     snapshots: Snapshots,
+    /// The log from which openraft reads the entries. `None` if the caller of `apply` has complete entries.
+    log: Option<Log>,
     /// Released when openraft drops the state machine, which is some time after it reports that it has stopped.
     _in_use: Option<OwnedSemaphorePermit>,
 }
@@ -83,6 +88,7 @@ impl StateMachine {
             blob_changes,
             placement_changes,
             snapshots,
+            log: None,
             _in_use: None,
         })
     }
@@ -94,6 +100,10 @@ impl StateMachine {
 
     fn is_shared(&self) -> bool {
         self.applied.membership.membership().nodes().count() > 1
+    }
+
+    pub fn reading_from(self, log: Log) -> Self {
+        Self { log: Some(log), ..self }
     }
 
     pub fn held_by(self, in_use: Option<OwnedSemaphorePermit>) -> Self {
@@ -117,6 +127,9 @@ impl StateMachine {
         self.gate.set_owners(result.applier.range());
         self.applier = Some(result.applier);
         self.gate.applied(self.applied.last_applied.as_ref(), &self.applied.membership);
+        if let Some((log, last)) = self.log.as_ref().zip(self.applied.last_applied) {
+            log.read_ahead.record_applied(last.index);
+        }
         self.blob_changes.freed(result.blobs.freed);
         // If this is the only member, it has written all bytes itself, and need not check for missing ones.
         if self.is_shared() {
@@ -145,7 +158,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        while let Some((entry, responder)) = entries.try_next().await? {
+        let mut reread = VecDeque::new();
+        while let Some((mut entry, responder)) = entries.try_next().await? {
+            if let Some(log) = &self.log
+                && lacks_command(&entry)
+            {
+                entry = log.reread(entry.log_id, &mut reread).await?;
+            }
             batch_bytes += command_bytes(&entry);
             batch.push((entry, responder));
             if batch.len() >= BATCH_ENTRIES_MAX || batch_bytes >= BATCH_BYTES_MAX {

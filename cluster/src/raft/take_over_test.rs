@@ -144,9 +144,9 @@ async fn an_acknowledged_fence_stops_only_requests_to_the_survivor_from_before_t
         let request = VoteRequest {
             vote: Vote { leader_id: LeaderId { term: 900, node_id: ANNA.0 }, committed: false },
             last_log_id: Some(LogId { leader_id, index: 500 }),
-            leadership_transfer: false,
+            leadership_transfer_from: None,
         };
-        let campaign = vec![VoteMessage { group, request }.to_bytes()];
+        let campaign = vec![VoteMessage::new(group, request).to_bytes()];
         let append = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
         let begin = vec![SnapshotBegin { group, vote, file_bytes: 1 }.to_bytes()];
         let payloads = [campaign.clone(), campaign, encode_append(group, &append), begin];

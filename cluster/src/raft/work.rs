@@ -112,7 +112,7 @@ impl Minute {
         let first = number << COUNT_BITS;
         // The first operation of a minute replaces the earlier minute in this slot.
         let count = |count: u64| Some(count.max(first) + 1);
-        let (Ok(before) | Err(before)) = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count);
+        let (Ok(before) | Err(before)) = self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, count);
         let before = before.max(first);
         let earlier = operations_in(before);
         let slot = if earlier < SAMPLE_MAX as u64 { earlier } else { mix64(before) % (earlier + 1) };
