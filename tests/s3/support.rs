@@ -195,7 +195,7 @@ async fn serve(listener: TcpListener, api: S3Api, tls: bool, services: Services)
                 if has_body && !response.status().is_success() {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
-                Ok::<_, std::convert::Infallible>(response)
+                Ok::<_, !>(response)
             }
         });
         tokio::spawn(async move {

@@ -1,6 +1,5 @@
 //! Tests hostile HTTP/2 clients, with handmade frames that no client library would send.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,7 +77,7 @@ async fn open(node: &Node, url: &str) -> TlsStream<TcpStream> {
     stream
 }
 
-type BodyThatNeverComes = StreamBody<Pending<Result<Frame<Bytes>, Infallible>>>;
+type BodyThatNeverComes = StreamBody<Pending<Result<Frame<Bytes>, !>>>;
 
 pub fn body_that_never_comes() -> BodyThatNeverComes {
     StreamBody::new(pending())

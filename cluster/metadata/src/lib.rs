@@ -3,6 +3,8 @@
 //! otherwise. `cost_test` counts them.
 //! Invariant: nothing here waits, reads a clock or uses the network, so replicas that apply one log have the same records.
 
+#![expect(clippy::duplicated_attributes, reason = "a variant has one `tag` for each of its encodings")]
+
 // The derive macros refer to this crate by name, so the name must also resolve inside it.
 extern crate self as onggi_metadata;
 

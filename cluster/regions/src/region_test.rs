@@ -363,7 +363,7 @@ impl RegionLink for Wire {
             }
         };
         let is_spoiled = call.method == RegionMethod::PutVersions
-            && self.spoiled.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+            && self.spoiled.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
         let head = if is_spoiled { corrupt_head(&call.head) } else { call.head };
         let pieces = self.pieces.clone();
         Box::pin(async move {

@@ -40,7 +40,7 @@ pub async fn watch(world: World) {
     let mut replicas = Replicas::default();
     let mut promotions = Promotions::default();
     let mut survivable = Survivable::default();
-    for round in 0_u32.. {
+    for round in 0..=u32::MAX {
         tokio::time::sleep(POLL_INTERVAL).await;
         let groups = world.groups();
         failures::check(&groups);

@@ -72,7 +72,7 @@ impl LockedVersions {
     }
 
     async fn keep_using(&mut self) {
-        for number in 0_u32.. {
+        for number in 0..=u32::MAX {
             sleep(Duration::from_millis(200)).await;
             let mut up = self.world.up();
             if !up.is_empty() {

@@ -202,7 +202,6 @@ async fn next_data(incoming: &mut Incoming) -> Result<Option<Bytes>> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use http_body_util::Empty;
 
@@ -215,7 +214,7 @@ mod tests {
     #[tokio::test]
     async fn a_body_without_a_length_has_a_limit() {
         let megabytes = Bytes::from(vec![0; 64 << 20]);
-        let endless = futures::stream::repeat_with(move || Ok::<_, Infallible>(Frame::data(megabytes.clone())));
+        let endless = futures::stream::repeat_with(move || Ok::<_, !>(Frame::data(megabytes.clone())));
         let incoming = StreamBody::new(endless).map_err(|never| match never {}).boxed();
         let mut body = upload(incoming).unwrap();
         let mut bytes = 0;

@@ -1,7 +1,5 @@
 //! Headers that every API reads or sets in the same way.
 
-use std::convert::Infallible;
-
 use axum::extract::FromRequestParts;
 use axum::response::Response;
 use http::header::{CACHE_CONTROL, HOST};
@@ -22,9 +20,9 @@ pub fn origin(uri: &Uri, headers: &HeaderMap) -> String {
 pub struct Origin(pub String);
 
 impl<S: Sync> FromRequestParts<S> for Origin {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(head: &mut Parts, _: &S) -> std::result::Result<Self, Infallible> {
+    async fn from_request_parts(head: &mut Parts, _: &S) -> std::result::Result<Self, !> {
         Ok(Self(origin(&head.uri, &head.headers)))
     }
 }

@@ -1,7 +1,6 @@
 //! Commands for files, folders and revisions: list, create, move, copy, delete and restore.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -196,7 +195,7 @@ pub async fn copy(client: &DriveClient, own: &DriveClient, arguments: RelocateAr
     print_entry(&entry, copied_to, json)
 }
 
-async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infallible {
+async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> ! {
     let target = drive_name::folded(to.trim_matches('/'));
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;

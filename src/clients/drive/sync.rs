@@ -19,7 +19,6 @@ mod tree;
 mod watch;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -191,7 +190,7 @@ impl Sync {
         }
     }
 
-    async fn sync_on_changes(&mut self, mut engine: Engine, watch: &mut Watch) -> Result<Infallible> {
+    async fn sync_on_changes(&mut self, mut engine: Engine, watch: &mut Watch) -> Result<!> {
         let mut delay = RETRY_MIN;
         let mut last_idle = Instant::now();
         loop {

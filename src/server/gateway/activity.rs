@@ -419,7 +419,6 @@ impl FrameScanner {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
@@ -549,10 +548,10 @@ mod tests {
             let counter = counter.clone();
             let pieces = futures::stream::iter((0..20).map(move |_| {
                 counter.fetch_add(1, Ordering::Relaxed);
-                Ok::<_, Infallible>(Frame::data(Bytes::from(vec![b'#'; BUFFERED_BYTES_MAX])))
+                Ok::<_, !>(Frame::data(Bytes::from(vec![b'#'; BUFFERED_BYTES_MAX])))
             }));
             let body = PacedBody::new(StreamBody::new(pieces), Some(activity.clone()));
-            async { Ok::<_, Infallible>(http::Response::new(body)) }
+            async { Ok::<_, !>(http::Response::new(body)) }
         });
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(server, respond));
         client.write_all(b"GET / HTTP/1.1\r\nconnection: close\r\n\r\n").await.unwrap();

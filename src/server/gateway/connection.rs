@@ -2,7 +2,6 @@
 //! idle and stalled clients, and the graceful shutdown.
 //! Invariant: every connection ends, either by itself, by a timeout, or after a stop once its requests are answered.
 
-use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
@@ -206,7 +205,7 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
             if !http2 && limit.should_evict(&activity) {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, Infallible>(response.map(|body| PacedBody::new(body, (!http2).then_some(activity))))
+            Ok::<_, !>(response.map(|body| PacedBody::new(body, (!http2).then_some(activity))))
         })
     });
     if http2 {

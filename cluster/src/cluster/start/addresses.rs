@@ -3,7 +3,6 @@
 //!
 //! Invariant: no disk is removed from the book here, and a disk that is up keeps its address.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use crate::blocking;
@@ -17,17 +16,17 @@ use crate::placement::NodeComponents;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until dropped.
-pub(super) async fn refresh_during_start(parts: &NodeComponents, book: &AddressBook) -> Infallible {
+pub(super) async fn refresh_during_start(parts: &NodeComponents, book: &AddressBook) -> ! {
     refresh_while(parts, book, || true).await
 }
 
 /// Runs until dropped. With the feed, a running disk learns new addresses from any feeder.
-pub(super) async fn refresh_without_leader(parts: &NodeComponents, book: &AddressBook) -> Infallible {
+pub(super) async fn refresh_without_leader(parts: &NodeComponents, book: &AddressBook) -> ! {
     let system = parts.groups.system();
     refresh_while(parts, book, || !system.uses_feed() && system.misses_leader()).await
 }
 
-async fn refresh_while(parts: &NodeComponents, book: &AddressBook, is_needed: impl Fn() -> bool) -> Infallible {
+async fn refresh_while(parts: &NodeComponents, book: &AddressBook, is_needed: impl Fn() -> bool) -> ! {
     let mut round = 0;
     loop {
         tokio::time::sleep(INTERVAL).await;

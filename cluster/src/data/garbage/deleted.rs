@@ -38,7 +38,7 @@ impl Sweeper {
     /// Frees deleted blobs in a loop. Never returns.
     pub(super) async fn free_deleted(&self) {
         let mut notes = NotesScan::default();
-        for tick in 0.. {
+        for tick in 0..=usize::MAX {
             // Under steady overwrites, each second of waiting keeps a second of uploads on the disks.
             tokio::time::sleep(if self.parts.freed.has_new() { FIRST_CHECK_DELAY / 2 } else { TICK }).await;
             self.refresh_unresponsive_nodes(tick);

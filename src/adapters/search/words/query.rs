@@ -180,7 +180,7 @@ impl Clause {
 
     /// Returns the positions at which the clause matches the terms of one text.
     pub(super) fn positions_in(&self, terms: &[Term<'_>]) -> Vec<u64> {
-        let Ok(positions) = self.places::<std::convert::Infallible>(&mut |probe| {
+        let Ok(positions) = self.places::<!>(&mut |probe| {
             let matching = terms.iter().filter(|term| probe.matches(term.text.as_bytes(), term.is_marked));
             let mut positions: Vec<u64> =
                 matching.filter_map(|term| (term.position as u64).checked_sub(probe.offset as u64)).collect();

@@ -1,6 +1,5 @@
 //! Lists a folder, and then its changes. One cursor leads through both.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -235,7 +234,7 @@ struct ChangeEventStream {
     _slot: WaitingSlot,
 }
 
-fn stream(event_stream: ChangeEventStream) -> impl Stream<Item = std::result::Result<Bytes, Infallible>> {
+fn stream(event_stream: ChangeEventStream) -> impl Stream<Item = std::result::Result<Bytes, !>> {
     futures::stream::unfold(event_stream, |mut event_stream| async move {
         let text = event_stream.next().await?;
         event_stream.last_sent_at = Instant::now();

@@ -3,7 +3,6 @@
 //! Invariants: the job has no state of its own, so it can be interrupted anywhere. The record says that no body waits
 //! only after the store has said so, and that none is left only if the cluster was reconciled before the count.
 
-use std::convert::Infallible;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -282,11 +281,11 @@ impl Copier<'_> {
         )
     }
 
-    async fn copy(&self) -> Infallible {
+    async fn copy(&self) -> ! {
         let rate = self.node.storage.import_bytes_per_second.0;
         if rate == 0 {
             *self.obstacle.lock() = Some(PAUSED.to_owned());
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let busy_rate = rate.min(self.node.storage.repair_bytes_per_second.0);
         self.takeover.source.limit_copies(self.node.host.clone(), rate, busy_rate);

@@ -4,7 +4,6 @@
 //! another size, leaves a body out.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
@@ -118,7 +117,7 @@ impl TierRemotes {
         Arc::new(Reader { runtime: Handle::current(), questions: self.questions.clone(), readable })
     }
 
-    pub async fn serve(&self, node: &CopyContext<'_>) -> Infallible {
+    pub async fn serve(&self, node: &CopyContext<'_>) -> ! {
         let mut asked = self.asked.lock().await;
         while let Some((tier, answer)) = asked.recv().await {
             if !answer.is_closed() {

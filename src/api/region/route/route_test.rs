@@ -1,6 +1,5 @@
 //! Tests a route against a server on the loopback interface.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -54,7 +53,7 @@ impl Pair {
                 tokio::spawn(async move {
                     let Ok(mut stream) = acceptor.accept(stream).await else { return };
                     wire::write_greeting(&mut stream).await.unwrap();
-                    let service = service_fn(|request| async { Ok::<_, Infallible>(answer(request).await) });
+                    let service = service_fn(|request| async { Ok::<_, !>(answer(request).await) });
                     let _ = hyper::server::conn::http1::Builder::new()
                         .serve_connection(TokioIo::new(stream), service)
                         .await;

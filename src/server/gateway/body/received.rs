@@ -192,7 +192,6 @@ impl Default for Receiving {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use futures::{StreamExt, stream};
     use http_body_util::{BodyExt, Full, StreamBody};
@@ -204,7 +203,7 @@ mod tests {
     async fn each_piece_has_its_time() {
         let pieces = stream::iter([50, 50, 61]).then(async |seconds| {
             sleep(Duration::from_secs(seconds)).await;
-            Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))
+            Ok::<_, !>(Frame::data(Bytes::from_static(b"x")))
         });
         let receiving = Receiving { stall_max: Duration::from_secs(60), ..Receiving::default() };
         let received = receiving.bytes_received.clone();

@@ -139,7 +139,6 @@ impl OnEnd for () {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::sync::{Arc, Mutex};
     use std::time::Duration;
 
@@ -158,7 +157,7 @@ mod tests {
     /// The record of a body of two pieces of 5 bytes, after `polled` polls.
     async fn noted(content_length: Option<u64>, polled: usize) -> (u64, bool) {
         let note = Arc::default();
-        let pieces = [(); 2].map(|()| Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"hello"))));
+        let pieces = [(); 2].map(|()| Ok::<_, !>(Frame::data(Bytes::from_static(b"hello"))));
         let sending = Sending { content_length, ..Sending::default() };
         let on_end = EndRecorder(Arc::clone(&note));
         let mut body = SentBody::new(StreamBody::new(futures::stream::iter(pieces)), sending, on_end);

@@ -105,7 +105,7 @@ mod tests {
         let body_of = async |user: u64| {
             let slot = admission.admit(Activity::new(), arrival);
             ticket::with_ticket(slot.clone(), ticket::admit(Sender::User(UserId(user)))).await.unwrap();
-            let piece = || Ok::<_, std::convert::Infallible>(Frame::data(Bytes::from(vec![0; TURN_BYTES])));
+            let piece = || Ok::<_, !>(Frame::data(Bytes::from(vec![0; TURN_BYTES])));
             ReceivedBody::new(StreamBody::new(stream::repeat_with(piece)), Receiving { slot, ..Receiving::default() })
         };
         fn pieces_at_once(body: &mut (impl Body + Unpin)) -> usize {

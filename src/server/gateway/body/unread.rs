@@ -215,7 +215,6 @@ impl Linger {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::future::poll_fn;
 
     use http_body_util::{Full, StreamBody};
@@ -257,7 +256,7 @@ mod tests {
         held_back.headers_mut().insert("expect", HeaderValue::from_static("100-continue"));
         assert!(closes(held_back, 412).await);
         let of_unknown_length =
-            || StreamBody::new(futures::stream::iter([Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))]));
+            || StreamBody::new(futures::stream::iter([Ok::<_, !>(Frame::data(Bytes::from_static(b"x")))]));
         assert!(closes(put(of_unknown_length()), 412).await);
         assert!(!closes(put(of_unknown_length()), 200).await);
     }
@@ -275,9 +274,9 @@ mod tests {
         struct PendingBody;
         impl Body for PendingBody {
             type Data = Bytes;
-            type Error = Infallible;
+            type Error = !;
 
-            fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+            fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
                 Poll::Pending
             }
 

@@ -199,7 +199,7 @@ impl StartingNode {
 }
 
 /// Logs what the node waits for, until the future is dropped.
-async fn log_waiting(node: &LocalNode) -> std::convert::Infallible {
+async fn log_waiting(node: &LocalNode) -> ! {
     tokio::time::sleep(LOG_WAIT_AFTER).await;
     loop {
         let what = waiting::describe_missing_quorum(&node.cluster)

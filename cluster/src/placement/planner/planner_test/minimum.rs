@@ -34,9 +34,9 @@ pub fn minimum_moves_within(nodes: &[NodeView], groups: &[GroupView], replicas: 
         for (at, host) in topology.hosts().iter().enumerate() {
             flow.bounded_edge(group_at(number) + 1 + host.zone, host_at(at), spread.hosts[at], 0);
         }
-        for disk in 0..topology.len() {
+        for (disk, bounds) in spread.disks.iter().enumerate() {
             let held = group.target.contains(&topology.get(disk).node);
-            flow.bounded_edge(host_at(topology.get(disk).host), disk_at(disk), spread.disks[disk], i64::from(!held));
+            flow.bounded_edge(host_at(topology.get(disk).host), disk_at(disk), *bounds, i64::from(!held));
         }
     }
     for (disk, share) in spread.shares(groups.len()).into_iter().enumerate() {
