@@ -49,7 +49,8 @@ pub struct Authority {
 
 impl Authority {
     pub fn create(cluster: ClusterId, now_ms: u64) -> Result<Self> {
-        let key = KeyPair::generate().map_err(|cause| failed("create the authority's key", cause))?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+            .map_err(|cause| failed("create the authority's key", cause))?;
         let params = authority_params(&cluster, to_date_time(now_ms)?);
         let certificate =
             params.self_signed(&key).map_err(|cause| failed("create the authority's certificate", cause))?;
@@ -216,7 +217,7 @@ pub struct PeerKey(Bytes);
 
 impl PeerKey {
     pub fn generate() -> Result<Self> {
-        let key = KeyPair::generate()
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map_err(|cause| Error::caused_by(ErrorKind::Internal, "create a key for a peer", cause))?;
         Ok(Self(key.serialize_der().into()))
     }

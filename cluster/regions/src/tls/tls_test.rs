@@ -2,7 +2,9 @@
 
 use onggi_cluster::peer::authority::{Authority, PeerKey};
 use onggi_metadata::region::NewRegion;
-use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256,
+};
 use tokio::io::duplex;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -65,7 +67,7 @@ async fn a_region_is_identified_by_its_own_certificate_authority() {
 #[tokio::test]
 async fn a_registered_region_cannot_impersonate_another() {
     let [home, eu] = [1, 2].map(authority);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate = Bytes::copy_from_slice(params.self_signed(&key).unwrap().der());
@@ -75,7 +77,7 @@ async fn a_registered_region_cannot_impersonate_another() {
     let known = [record("eu", 2, &eu), us];
     let expected = [(3, Some(RegionCaller::from_record(&known[1]))), (2, None), (1, None)];
     for (cluster, expected) in expected {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new([RegionName::for_cluster([cluster; 16]).to_string()]).unwrap();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let issued = Bytes::copy_from_slice(params.signed_by(&key, &issuer).unwrap().der());

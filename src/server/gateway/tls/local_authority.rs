@@ -11,6 +11,7 @@ use onggi_config::private_file;
 use onggi_config::tls::authority_path;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    PKCS_ECDSA_P256_SHA256,
 };
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use rustls::pki_types::pem::PemObject;
@@ -90,7 +91,7 @@ impl LocalAuthority {
         if let Some(authority) = Self::open(data_dir)? {
             return Ok(authority);
         }
-        let key = KeyPair::generate()?.serialize_pem();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?.serialize_pem();
         // This is the first write of a first start.
         fs::create_dir_all(data_dir.join("tls")).with_context(|| {
             format!("cannot write to {}: check its owner, and that its disk is mounted", data_dir.display())
@@ -121,7 +122,7 @@ impl LocalAuthority {
 
     /// Issues a certificate with a new key for these names and addresses.
     pub fn issue(&self, names: &[String]) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params =
             CertificateParams::new(names).context("`tls.names` and the listen addresses must be host names")?;
         params.not_before = OffsetDateTime::now_utc() - Duration::hours(1);
