@@ -32,7 +32,8 @@ function main() {
     rotateRefreshToken: true,
     findAccount: (_, accountId) => {
       const person = settings().people[accountId]
-      return person && { accountId, claims: () => ({ sub: accountId, ...person }) }
+      // For null, the provider would answer with a server error instead of `invalid_grant`.
+      return person ? { accountId, claims: () => ({ sub: accountId, ...person }) } : undefined
     },
   })
   provider.use(async (context, next) => {
