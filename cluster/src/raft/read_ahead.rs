@@ -1,6 +1,6 @@
-//! Limits the bytes of the entries that openraft reads ahead of `apply`. openraft reads at least 1,024 committed entries,
-//! whatever their size, so the groups of a machine that catches up could fill its memory. Beyond the limit, openraft gets
-//! entries without their commands, and the state machine reads those again when it applies them.
+//! Limits the bytes of the entries that openraft reads ahead of `apply`. openraft has no such limit, so the groups of a
+//! machine that catches up could fill its memory. Beyond the limit, openraft gets entries without their commands, and the
+//! state machine reads those again when it applies them.
 //!
 //! Invariant: only `apply` gets such entries, because openraft calls `entries_stream` for nothing else.
 
