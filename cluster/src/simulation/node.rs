@@ -1,7 +1,9 @@
-//! A simulated node: what remains when its process ends (disk, database, clock, fence), and the process, if there is one.
+//! A simulated node: what remains when its process ends (disk, database, clock, fence, addresses), and the process, if
+//! there is one.
 //! Invariant: a process never shares its disk with the previous one. Each uses its own copy of what the other left when
 //! it ended.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +58,8 @@ pub struct Node {
     pub clock: Arc<SimulatedClock>,
     /// Stands for the file in which a machine of a mirror keeps its fence.
     pub fence: HostFence,
+    /// The address book of the latest process, which stands for the file in which a server keeps it.
+    pub addresses: AddressBook,
     /// The state of the latest process of this node.
     pub host: ThisHost,
     pub process: Process,
@@ -68,6 +72,7 @@ pub struct Node {
 pub struct Machine {
     pub fence: HostFence,
     pub host: ThisHost,
+    pub addresses: AddressBook,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,6 +110,7 @@ impl Node {
             database,
             clock,
             fence: HostFence::default(),
+            addresses: AddressBook::new(BTreeMap::new()),
             host: ThisHost::default(),
             process: Process::None,
             starts: 0,
@@ -185,7 +191,7 @@ pub async fn open(
     machine: Machine,
     network: Network,
 ) -> Result<Cluster> {
-    let Machine { fence, host } = machine;
+    let Machine { fence, host, addresses } = machine;
     let engine = open_engine(scenario, environment, database).await?;
     let is_mirror = scenario.topology.is_some_and(|topology| topology.mirror.is_some());
     let mut options = ClusterOptions {
@@ -248,7 +254,7 @@ pub async fn open(
     };
     let network = ClusterNetwork {
         peers: fence.guard(peers),
-        addresses: AddressBook::new(Default::default()),
+        addresses,
         serve: Box::new(move |handlers| {
             network.serve(node, handlers.with_fence(fence));
             Ok(())

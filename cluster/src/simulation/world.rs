@@ -31,7 +31,9 @@ use crate::metadata::membership::{AuthorityRecord, HOSTS_MIN, NewNode, NodeState
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
+use crate::peer::AddressBook;
 use crate::peer::memory::{Network, NetworkOptions};
+use crate::placement::mover::replace_addresses;
 use crate::raft::GroupStatus;
 use crate::remote::memory::MemoryRemote;
 use crate::testing::{initialize, new_node, unique_bytes};
@@ -293,9 +295,18 @@ impl World {
         let running =
             disks.iter().filter_map(|disk| nodes.get(disk)).find(|disk| !matches!(disk.process, Process::None));
         let host = running.map_or_else(ThisHost::default, |disk| disk.host.clone());
+        // A server that joins gets the addresses of all members from the machine that admits it.
+        let member = nodes.values().find_map(Node::up).map(|up| up.cluster.placement());
         let node = nodes.entry(id).or_insert_with(|| Node::new(self.inner.started_at));
         if !matches!(node.process, Process::None) || node.health == DiskHealth::Dead {
             return;
+        }
+        let saved = node.addresses.subscribe().borrow().clone();
+        node.addresses = AddressBook::new(saved);
+        if let Some(placement) = member
+            && node.addresses.nodes().is_empty()
+        {
+            replace_addresses(&node.addresses, &placement);
         }
         host.note_recovered(id);
         host.remote_clients().set_connector(Arc::new(self.inner.remote.clone()));
@@ -320,7 +331,7 @@ impl World {
             _ => Level::NEWEST,
         };
         let database = node.database.clone();
-        let machine = Machine { fence: node.fence.clone(), host };
+        let machine = Machine { fence: node.fence.clone(), host, addresses: node.addresses.clone() };
         let opening = node::open(id, newest_level, scenario, node.environment(), database, machine, network);
         let world = self.clone();
         node.process = Process::Starting(tokio::spawn(async move {

@@ -55,6 +55,19 @@ fn a_machine_starts_although_the_leader_has_joined_while_it_was_down() {
 }
 
 #[test]
+fn a_machine_joins_a_cluster_with_the_feed_although_its_founder_is_down() {
+    simulate(14, async || {
+        let mut machines = Machines::start(FEED_MACHINES_MIN).await;
+        machines.kill_machine(machine_of(FIRST)).await;
+        sleep(Duration::from_secs(5)).await;
+        let new = FEED_MACHINES_MIN + 1;
+        machines.save_addresses(new, &machines.addresses());
+        machines.add(new).await;
+        machines.check_all_follow().await;
+    });
+}
+
+#[test]
 fn a_running_machine_admits_a_leader_that_has_joined_while_it_was_cut_off() {
     simulate(13, async || {
         let mut machines = Machines::start(4).await;
