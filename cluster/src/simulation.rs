@@ -169,8 +169,7 @@ impl Scenario {
             _ if shrinks => {}
             10 => return with(Accident::Losses, splits, [(1, true), (3, false), (4, true), (6, false), (6, true)]),
             20 => {
-                let allowed = AllowedFaults { ranges: false, ..splits };
-                return with(Accident::FullDisks, allowed, [(2, true), (3, false), (4, true), (3, true), (6, true)]);
+                return with(Accident::FullDisks, splits, [(2, true), (3, false), (4, true), (3, true), (6, true)]);
             }
             14 | 34 => {
                 let allowed = AllowedFaults { members: false, disks: false, clocks: false, ..allowed };
