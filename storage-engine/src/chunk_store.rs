@@ -2,7 +2,8 @@
 //!
 //! Suggested reading order: the format on disk (`layout`), an open extent (`extent`) and its writer (`lane`), the
 //! position of each chunk (`index`), reads (`reader`, `prefetch`), the start (`recovery`), and the background work
-//! (`garbage_collector`, `holes`, `scrubber`, `background`). `store` combines all of it behind a blocking interface.
+//! (`garbage_collector`, `holes`, `scrubber`, `quarantine`, `background`). `store` combines all of it behind a blocking
+//! interface.
 
 mod audit;
 mod background;
@@ -16,6 +17,7 @@ mod lane_assignments;
 mod layout;
 mod open_files;
 mod prefetch;
+mod quarantine;
 mod reader;
 mod recovery;
 mod scrubber;
@@ -52,7 +54,7 @@ pub use index::listing::BlobPage;
 pub use lane::Appended;
 pub use layout::{DiskId, PAYLOAD_BYTES_MAX};
 pub use prefetch::PREFETCH_CHUNKS_MAX;
-pub use reader::DamagedChunk;
+pub use quarantine::DamagedChunk;
 pub use recovery::Recovery;
 
 /// On a hard disk, appends wait while an extent has this many runs that are only in the page cache.
@@ -224,6 +226,17 @@ impl ChunkStore {
     /// Chunks that failed verification and were neither freed nor replaced since.
     pub fn damaged(&self) -> Vec<DamagedChunk> {
         self.store.quarantine.list()
+    }
+
+    /// Reads those chunks of the blobs that were damaged before the start and have not been read since. Afterwards,
+    /// `damaged` has all their known damage.
+    pub async fn verify_suspects(&self, blobs: &[BlobId]) -> Result<()> {
+        for chunk in self.store.quarantine.suspects() {
+            if blobs.contains(&chunk.blob()) {
+                self.blocking_as(DiskWorkKind::ChunkRead, move |store| store.verify_suspect(chunk)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns how many extents with live chunks were found missing since the start.

@@ -1,6 +1,7 @@
-//! Background work of the chunk store: garbage collection, scrubs, audits, checkpoints of the index, and the build of
-//! the volume index. This module decides when each step runs and how fast; the steps are in their own modules. Each kind
-//! of work handles its own errors, so that a failing scrub does not stop the garbage collector.
+//! Background work of the chunk store: garbage collection, scrubs, audits, checkpoints of the index, the check of known
+//! damage after a start, and the build of the volume index. This module decides when each step runs and how fast; the
+//! steps are in their own modules. Each kind of work handles its own errors, so that a failing scrub does not stop the
+//! garbage collector.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -88,6 +89,7 @@ impl Background {
             supervise("scrub", &stop, || self.scrub(&stop)),
             supervise("extent audit", &stop, || self.audit(&stop)),
             supervise("index checkpoint", &stop, || self.checkpoint(&stop)),
+            supervise_finite("known damage", &stop, || self.verify_suspects(&stop)),
             supervise_finite("volume index", &stop, || self.build_volume_index(&stop)),
         );
     }
@@ -195,6 +197,25 @@ impl Background {
         now_ms.abs_diff(scrubber.position().idle_since_ms()) >= interval_ms
     }
 
+    /// Reads the chunks that were damaged before the start, at the rate of a scrub, and then ends.
+    async fn verify_suspects(&self, stop: &CancellationToken) {
+        let mut limit = RateLimit::new(self.store.options.scrub_bytes_per_second, Instant::now());
+        for chunk in self.store.quarantine.suspects() {
+            let store = self.store.clone();
+            let next = match on_blocking_thread(move || store.verify_suspect(chunk)).await {
+                Ok(bytes) => limit.charge(bytes, Instant::now()),
+                // The chunk stays a suspect for the next start.
+                Err(error) => {
+                    tracing::warn!(?chunk, %error, "could not check a chunk that was damaged");
+                    Instant::now() + RETRY_AFTER
+                }
+            };
+            if stop.run_until_cancelled(sleep_until(next)).await.is_none() {
+                return;
+            }
+        }
+    }
+
     async fn audit(&self, stop: &CancellationToken) {
         for (extent, _) in self.store.index.records() {
             let store = self.store.clone();
@@ -241,20 +262,26 @@ impl Background {
         }
     }
 
-    /// Flushes the index regularly, so that a restart has little to scan.
+    /// Flushes the index regularly, so that a restart has little to scan, and soon after damage was found.
     async fn checkpoint(&self, stop: &CancellationToken) {
         let mut flushed_bytes = 0;
         let mut flushed_at = Instant::now();
+        let mut flushed_damage = Vec::new();
         while stop.run_until_cancelled(sleep(CHECKPOINT_TICK)).await.is_some() {
             let appended_bytes = self.store.counters.appended_bytes.get();
             let unflushed_bytes = appended_bytes - flushed_bytes;
             let is_overdue = unflushed_bytes > 0 && flushed_at.elapsed() >= CHECKPOINT_AGE_MAX;
-            if unflushed_bytes < self.store.options.checkpoint_bytes && !is_overdue {
+            let damage = self.store.quarantine.list();
+            if unflushed_bytes < self.store.options.checkpoint_bytes && !is_overdue && damage == flushed_damage {
                 continue;
             }
             let store = self.store.clone();
             match on_blocking_thread(move || store.flush_index()).await {
-                Ok(()) => (flushed_bytes, flushed_at) = (appended_bytes, Instant::now()),
+                Ok(()) => {
+                    flushed_bytes = appended_bytes;
+                    flushed_at = Instant::now();
+                    flushed_damage = damage;
+                }
                 // `disk::Health` reports a full disk. The next tick tries again.
                 Err(error) if error.kind == ErrorKind::Full => {}
                 Err(error) => tracing::warn!(%error, "could not flush the chunk index"),

@@ -8,6 +8,7 @@ use onggi_types::id::ChunkId;
 use super::ChunkStoreOptions;
 use super::index_store::MemoryIndexStore;
 use super::layout::{ExtentId, frame_bytes};
+use super::scrubber::{ScrubStep, Scrubber};
 use super::test_bed::{Promise, TestBed, open, open_with, options, payload};
 use crate::env::simulated_disk::{Crash, Fuse};
 use crate::env::{FileSystem, OpenMode};
@@ -107,6 +108,63 @@ fn a_scrub_finds_each_damaged_chunk_and_a_new_copy_heals_it() {
     assert_eq!(bed.scrub().expect("scrub"), 0, "the damaged copy is dead");
     bed.reopen().expect("reopen");
     bed.verify();
+}
+
+/// Reads the suspects, as the background work does after a start, and returns the damaged chunks.
+fn damage_after_start(bed: &TestBed) -> Vec<ChunkId> {
+    for chunk in bed.store.quarantine.suspects() {
+        bed.store.verify_suspect(chunk).expect("reads");
+    }
+    bed.store.status().damaged.iter().map(|damaged| damaged.chunk).collect()
+}
+
+#[test]
+fn damage_that_a_read_has_found_is_known_after_restarts_until_it_is_gone() {
+    let mut bed = bed();
+    let path = bed.extent_paths().remove(0);
+    let chunks: Vec<ChunkId> = bed.model.keys().copied().collect();
+    let offset = |number: u64| 4096 + number * frame_bytes(PAYLOAD_BYTES) + 500;
+    for number in 0..3 {
+        bed.fs.flip_bits(&path, offset(number), 0x04);
+        bed.store.read(chunks[number as usize], 0..100).expect_err("is damaged");
+    }
+    // The first restart does not last long enough to read the suspects.
+    bed.reopen().expect("reopen");
+    bed.reopen().expect("reopen");
+    assert_eq!(damage_after_start(&bed), chunks);
+
+    bed.reopen().expect("reopen");
+    bed.fs.flip_bits(&path, offset(0), 0x04);
+    let again = bed.store.append(chunks[1], vec![payload(chunks[1], PAYLOAD_BYTES)]).expect("append");
+    bed.store.sync(&[again]).expect("sync");
+    assert_eq!(damage_after_start(&bed), [chunks[2]]);
+
+    bed.reopen().expect("reopen");
+    assert_eq!(bed.store.quarantine.suspects(), [chunks[2]]);
+    bed.free(0).expect("frees");
+    assert_eq!(damage_after_start(&bed), []);
+    bed.reopen().expect("reopen");
+    assert_eq!(bed.store.quarantine.suspects(), []);
+}
+
+#[test]
+fn a_scrub_that_continues_after_a_crash_does_not_pass_over_damage() {
+    let mut bed = bed();
+    bed.fs.flip_bits(&bed.extent_paths().remove(0), 4096 + 64 + 500, 0x04);
+    let damaged = *bed.model.keys().next().expect("a chunk");
+    assert_eq!(bed.scrub().expect("scrub"), 1);
+    let mut finished_scrubs = 0;
+    for _ in 0..30 {
+        let crashed = bed.after_crash(Crash::Kill);
+        let mut scrubber = Scrubber::open(crashed.store.clone()).expect("opens");
+        if scrubber.position().started_ms == 0 {
+            continue;
+        }
+        finished_scrubs += u32::from(!scrubber.position().running);
+        while scrubber.step().expect("scrub") != ScrubStep::Finished {}
+        assert_eq!(damage_after_start(&crashed), [damaged]);
+    }
+    assert!(finished_scrubs > 0, "no crash has kept the end of the scrub");
 }
 
 #[test]

@@ -387,6 +387,9 @@ const TABLE_HOLES: u8 = 0x12;
 const TABLE_BY_VOLUME: u8 = 0x13;
 const TABLE_PROGRESS: u8 = 0x14;
 
+/// The list of damaged chunks, which earlier releases ignore too.
+const TABLE_QUARANTINE: u8 = 0x15;
+
 /// The position of a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChunkLocation {
@@ -540,6 +543,10 @@ fn decode_u64s<const COUNT: usize>(bytes: &[u8]) -> Option<[u64; COUNT]> {
 
 pub fn scrub_key() -> Vec<u8> {
     vec![TABLE_SCRUB]
+}
+
+pub fn quarantine_key() -> Vec<u8> {
+    vec![TABLE_QUARANTINE]
 }
 
 /// Every key of the chunk index.

@@ -2,7 +2,6 @@
 //!
 //! Invariant: no byte is returned unless the checksum of its block matched.
 
-use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::sync::Mutex;
@@ -10,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_types::error::{Error, ErrorKind, Result, is_resource_exhaustion};
-use onggi_types::id::{BlobId, ChunkId, mix64};
+use onggi_types::id::{ChunkId, mix64};
 
 use crate::chunk_store::index::ChunkLocation;
 use crate::chunk_store::layout::{BLOCK_BYTES, BlockHasher, CHECKSUM_BYTES, block_offset, block_payload_bytes};
@@ -308,53 +307,6 @@ impl Blocks {
 
     fn verify(&self, number: u32, block: &[u8], checksum: [u8; 4]) -> std::result::Result<(), ReadFault> {
         if self.hasher.matches(number, block, checksum) { Ok(()) } else { Err(ReadFault::Block(number)) }
-    }
-}
-
-// Quarantine: a list of the chunks on this disk that failed verification, for repair and for operators. The list does
-// not block reads. Every read verifies what it returns, so bytes of a damaged block never leave the store, while the
-// intact blocks of a chunk without another replica can still be saved.
-
-/// Maximum length of the list. A disk with more damage should be replaced.
-const DAMAGED_CHUNKS_MAX: usize = 10_000;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DamagedChunk {
-    pub chunk: ChunkId,
-    pub reason: String,
-}
-
-#[derive(Default)]
-pub struct Quarantine {
-    chunks: Mutex<BTreeMap<ChunkId, String>>,
-}
-
-impl Quarantine {
-    pub fn add(&self, chunk: ChunkId, reason: String) {
-        let mut chunks = lock(&self.chunks);
-        if chunks.contains_key(&chunk) || chunks.len() >= DAMAGED_CHUNKS_MAX {
-            return;
-        }
-        tracing::error!(?chunk, reason, "damaged chunk");
-        chunks.insert(chunk, reason);
-    }
-
-    /// Called when a new copy was written, or the chunk turned out to be intact.
-    pub fn remove(&self, chunk: ChunkId) {
-        lock(&self.chunks).remove(&chunk);
-    }
-
-    pub fn remove_blob(&self, blob: BlobId) {
-        let mut chunks = lock(&self.chunks);
-        let range: Vec<ChunkId> = chunks.range(blob.chunk(0)..=blob.chunk(u32::MAX)).map(|(chunk, _)| *chunk).collect();
-        range.iter().for_each(|chunk| {
-            chunks.remove(chunk);
-        });
-    }
-
-    pub fn list(&self) -> Vec<DamagedChunk> {
-        let chunks = lock(&self.chunks);
-        chunks.iter().map(|(chunk, reason)| DamagedChunk { chunk: *chunk, reason: reason.clone() }).collect()
     }
 }
 

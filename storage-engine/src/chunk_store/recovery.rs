@@ -17,6 +17,7 @@ use super::index::{DurableFrame, Index, Origin};
 use super::index_store::IndexStore;
 use super::layout::{EXTENT_HEADER_BYTES, ExtentHeader, ExtentId, HeaderFault};
 use super::open_files::OpenFiles;
+use super::quarantine::Quarantine;
 use super::reader::{Caching, read_range};
 use super::store::Store;
 use crate::chunk_store::ChunkStoreOptions;
@@ -55,7 +56,8 @@ impl Store {
         let last = files.iter().copied().chain(known).max();
         let next = ExtentId(last.map_or(1, |last| last.0 + 1));
 
-        let store = Self::new(options, environment, poison, index, next);
+        let quarantine = Quarantine::load(&index)?;
+        let store = Self::new(options, environment, poison, index, quarantine, next);
         let recovery = store.recover(&files)?;
         if recovery.extents_scanned > 0 {
             match store.flush_index() {

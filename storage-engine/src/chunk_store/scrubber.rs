@@ -219,6 +219,7 @@ impl Scrubber {
 
     fn save(&self) -> Result<()> {
         self.publish();
+        self.store.quarantine.save(&self.store.index)?;
         self.store.index.put_raw(scrub_key(), self.position.to_bytes())
     }
 

@@ -15,7 +15,8 @@ use crate::chunk_store::lane::{Appended, Lane};
 use crate::chunk_store::lane_assignments::LaneAssignments;
 use crate::chunk_store::layout::ExtentId;
 use crate::chunk_store::open_files::OpenFiles;
-use crate::chunk_store::reader::{Quarantine, RecentReads};
+use crate::chunk_store::quarantine::Quarantine;
+use crate::chunk_store::reader::RecentReads;
 use crate::chunk_store::{ChunkStoreOptions, Counters, ScrubStatus, Status};
 use crate::disk::Poison;
 use crate::env::Environment;
@@ -49,6 +50,7 @@ impl Store {
         environment: Environment,
         poison: Poison,
         index: Index,
+        quarantine: Quarantine,
         next_extent: ExtentId,
     ) -> Self {
         assert!(options.lanes > 0, "a store needs a lane");
@@ -60,7 +62,6 @@ impl Store {
             garbage_lane: Mutex::new(Lane::new(options.reserve_bytes / 2)),
             next_extent: AtomicU64::new(next_extent.0),
             counters: Counters::default(),
-            quarantine: Quarantine::default(),
             recent_reads: RecentReads::new(options.is_rotational),
             write_back: options.is_rotational.then(|| Arc::new(WriteBackRuns::new(options.run_bytes))),
             scrub: Mutex::default(),
@@ -68,6 +69,7 @@ impl Store {
             environment,
             poison,
             index,
+            quarantine,
             files,
         }
     }
@@ -107,10 +109,11 @@ impl Store {
         Ok(freed_bytes)
     }
 
-    /// Flushes the index, unless the disk lacks the space. A flush that hits a full disk would close the disk until it is
-    /// opened again.
+    /// Flushes the index with the list of damaged chunks, unless the disk lacks the space. A flush that hits a full disk
+    /// would close the disk until it is opened again.
     pub fn flush_index(&self) -> Result<()> {
         self.check_space(self.index.unflushed_bytes(), 0)?;
+        self.quarantine.save(&self.index)?;
         self.index.flush()
     }
 
@@ -119,6 +122,7 @@ impl Store {
         for lane in self.lanes.iter().chain([&self.garbage_lane]) {
             lock(lane).seal(self)?;
         }
+        self.quarantine.save(&self.index)?;
         self.index.flush()
     }
 

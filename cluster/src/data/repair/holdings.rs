@@ -85,6 +85,7 @@ impl Holdings {
     /// Returns the bytes of each blob or shard that a node has in durable chunks, without those known to be damaged.
     pub async fn stored_on(&self, node: NodeId, blobs: &[BlobId]) -> Result<Vec<u64>> {
         if node == self.node {
+            self.chunks.verify_suspects(blobs).await?;
             let damaged: BTreeSet<_> = self.chunks.damaged().into_iter().map(|damaged| damaged.chunk).collect();
             let sum = |(blob, stored): (&BlobId, Vec<(u32, u32)>)| {
                 let intact = stored.into_iter().filter(|(number, _)| !damaged.contains(&blob.chunk(*number)));
