@@ -271,6 +271,9 @@ def test_entries(drive):
     assert drive.ask("post", "/files/metadata", json={"path": "/entries"}).json()["type"] == "folder"
     assert drive.ask("post", "/files/metadata", json={"path": "/nowhere"}).status_code == 404
     assert drive.ask("post", "/files/check", json={"id": stored["id"]}).json() == {"intact": True}
+    revisions = [{"id": stored["id"], "rev": rev} for rev in (stored["rev"], "ffff")]
+    states = drive.ask("post", "/files/check_revisions", json={"revisions": revisions}).json()
+    assert states == {"states": ["intact", "not_found"]}
     drive.ask("post", "/files/copy", json={"from": "/entries/a.txt", "to": "/entries/b.txt", "rev": stored["rev"]})
     assert drive.ask("post", "/files/list_copies").json() == {"copies": []}
     drive.ask("post", "/files/move", json={"from": "/entries/b.txt", "to": "/entries/folder/b.txt"})

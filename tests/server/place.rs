@@ -43,6 +43,10 @@ impl Place {
         self.run(|command| command)
     }
 
+    pub fn start_with_master_key(&self, key: &str) -> Node {
+        self.run(|command| command.env("ONGGI_MASTER_KEY", key))
+    }
+
     /// Starts the node and joins the cluster of `member` with a new token.
     pub fn join(&self, member: &Node) -> Node {
         let created = member.admin_json(&["token", "create"]);

@@ -4,6 +4,7 @@ mod attributes;
 mod choice;
 mod edits;
 pub mod machine;
+mod restores;
 mod watches;
 
 use std::fs;

@@ -259,10 +259,7 @@ impl EntryReference {
     pub fn at(&self) -> Result<At> {
         match (&self.path, &self.id) {
             (Some(path), None) => at(path),
-            (None, Some(id)) => {
-                let id = text_form::parse_entry_id(id);
-                Ok(At::Entry(id.ok_or_else(|| DriveError::invalid("`id` must be `id:` and 16 hex digits"))?))
-            }
+            (None, Some(id)) => entry_id(id).map(At::Entry),
             _ => Err(DriveError::invalid("set either `path` or `id`")),
         }
     }
@@ -274,6 +271,10 @@ pub fn at(path: &str) -> Result<At> {
         Some(id) => Ok(At::Entry(id)),
         None => Ok(At::Path(name::tree_path(path)?)),
     }
+}
+
+pub fn entry_id(text: &str) -> Result<EntryId> {
+    text_form::parse_entry_id(text).ok_or_else(|| DriveError::invalid("`id` must be `id:` and 16 hex digits"))
 }
 
 pub fn revision(text: &str) -> Result<u64> {

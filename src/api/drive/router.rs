@@ -206,6 +206,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(revisions::restore),
         routes!(revisions::update_revision),
         routes!(revisions::delete_revision),
+        routes!(revisions::check_revisions),
         routes!(comments::list),
         routes!(comments::add),
         routes!(comments::edit),

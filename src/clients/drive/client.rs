@@ -445,6 +445,22 @@ pub struct Page {
     pub entries: Vec<Entry>,
     pub cursor: String,
     pub has_more: bool,
+    /// Earlier releases send none.
+    pub timeline: Option<Timeline>,
+}
+
+/// The cluster that has a drive, and the number of the drive's latest change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timeline {
+    pub store: String,
+    pub version: u64,
+}
+
+impl Timeline {
+    /// Returns whether the drive has only moved forward since `earlier`. A restore from a backup moves it back.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        self.store == earlier.store && self.version >= earlier.version
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ mod engine;
 mod excluded;
 mod execute;
 mod handover;
+mod last_copies;
 mod neighbours;
 mod plan;
 mod remote;

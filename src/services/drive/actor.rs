@@ -5,7 +5,7 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::tree::command::{At, AutoRename};
 use onggi_cluster::metadata::tree::query::SharedFolder;
-use onggi_cluster::metadata::tree::{self, Author, EntryName, TrashRecord, TreePath};
+use onggi_cluster::metadata::tree::{self, Author, EntryName, EntryRecord, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_observability::access;
 use onggi_regions::NameRules;
@@ -181,6 +181,16 @@ impl TreeScope {
         };
         let found = shared.find(view, at)?.map(Entry::from);
         Ok(found.map(|entry| Entry { path: shared.member_path(&entry.path), ..entry }))
+    }
+
+    /// Finds an entry also if it is in the trash. A member finds only what was deleted from the shared folder.
+    pub fn find_including_trash(&self, view: &dyn MetadataView, entry: EntryId) -> ClusterResult<Option<EntryRecord>> {
+        if let Some(shared) = &self.shared
+            && !shared.holds_or_held(view, entry)?
+        {
+            return Ok(None);
+        }
+        Ok(tree::query::find_anywhere(view, self.tree, entry)?.map(|(record, _)| record))
     }
 
     /// Returns whether the actor may ask about `entry`. In their own tree, this includes deleted entries.

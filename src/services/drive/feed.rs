@@ -67,6 +67,8 @@ pub struct Page {
     pub comments: BTreeMap<EntryId, u64>,
     pub next: Position,
     pub has_more: bool,
+    /// The number of the tree's latest change. In a listing, that is as of the first page.
+    pub tree_version: u64,
 }
 
 fn count_comments(view: &dyn MetadataView, tree: TreeSpace, items: &[Item]) -> ClusterResult<BTreeMap<EntryId, u64>> {
@@ -125,7 +127,7 @@ impl Listing<'_> {
             None => Stage::Changes { seq, within: None },
         };
         let next = Position { tree: tree.0.bucket, folder: folder.record.id, recursive, stage };
-        Ok(Page { items, comments, next, has_more })
+        Ok(Page { items, comments, next, has_more, tree_version: seq })
     }
 }
 
@@ -242,7 +244,7 @@ impl DriveService {
     ) -> Result<Page> {
         let owner = actor.principal.owner_key();
         let Position { tree: cursor_tree, folder, recursive, .. } = position.clone();
-        let (items, comments, next, has_more) = self
+        let (items, comments, next, has_more, tree_version) = self
             .read_within(actor, move |view, scope| {
                 let tree = scope.tree;
                 let Some(record) = tree::query::tree(view, owner, tree.0.bucket)? else { return Ok(None) };
@@ -254,12 +256,12 @@ impl DriveService {
                 let page = tree::query::changes(view, tree, folder, recursive, &after, limit)?;
                 let items: Vec<Item> = page.events.into_iter().map(|event| scope.visible_item(event.into())).collect();
                 let comments = count_comments(view, tree, &items)?;
-                Ok(Some((items, comments, page.next, page.has_more)))
+                Ok(Some((items, comments, page.next, page.has_more, record.seq)))
             })
             .await?
             .ok_or(Error::CursorReset)?;
         let stage = Stage::Changes { seq: next.seq, within: next.within };
-        Ok(Page { items, comments, next: Position { stage, ..position }, has_more })
+        Ok(Page { items, comments, next: Position { stage, ..position }, has_more, tree_version })
     }
 
     /// Returns whether `next_page` would return something.

@@ -3,27 +3,61 @@
 
 use std::time::Duration;
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_cluster::id::EntryId;
 use onggi_cluster::losses::{ContentState, LocalBlobs};
 use onggi_cluster::metadata::object::Content;
-use onggi_cluster::metadata::tree::RevisionRecord;
+use onggi_cluster::metadata::tree::{self, RevisionRecord};
 use onggi_cluster::metadata::view::MetadataView;
 use tokio::time::timeout;
 
 use crate::drive::DriveService;
-use crate::drive::actor::Actor;
+use crate::drive::actor::{Actor, TreeScope};
 use crate::drive::revisions::stored_content;
-use crate::error::{BoxError, Error};
+use crate::error::{BoxError, Error, Result};
 
 /// The longest time for asking the disks, and again for reading. The answer to an upload waits for both.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// The most revisions of one request that are checked at once.
+const CHECKS_MAX: usize = 16;
+
 impl DriveService {
-    /// Returns whether the disks confirm that they have the bytes of a revision that the actor has found. They only know of
-    /// damage that was discovered since their start.
+    /// Returns the state of the contents of each revision, which may belong to a file in the trash. The state is `None` if
+    /// there is no such revision. The contents of an older revision count as intact if the current one has them too.
+    pub async fn revision_states(
+        &self,
+        actor: &Actor,
+        revisions: Vec<(EntryId, u64)>,
+    ) -> Result<Vec<Option<ContentState>>> {
+        let checks = revisions.into_iter().map(|(entry, rev)| self.revision_state(actor, entry, rev));
+        stream::iter(checks).buffered(CHECKS_MAX).try_collect().await
+    }
+
+    async fn revision_state(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<Option<ContentState>> {
+        let find = move |view: &dyn MetadataView, scope: &TreeScope| with_same_head(view, scope, entry, rev);
+        let copies = self.read_within(actor, find).await?;
+        let mut best = None;
+        for revision in &copies {
+            let state = self.content_state(actor, revision).await;
+            best = Some(best.map_or(state, |best| state.min(best)));
+        }
+        // The bytes are also missing if the revision has just been purged, or has moved to a tier.
+        if best == Some(ContentState::Lost) && self.read_within(actor, find).await? != copies {
+            return Ok(Some(ContentState::Unreachable));
+        }
+        Ok(best)
+    }
+
+    /// Returns whether the disks confirm that they have the bytes of a revision that the actor has found.
     pub async fn is_intact(&self, actor: &Actor, revision: &RevisionRecord) -> bool {
+        self.content_state(actor, revision).await == ContentState::Intact
+    }
+
+    /// Asks the disks, which know only the damage that they have discovered.
+    async fn content_state(&self, actor: &Actor, revision: &RevisionRecord) -> ContentState {
         if is_in_metadata(revision) {
-            return true;
+            return ContentState::Intact;
         }
         let owner = actor.principal.owner_key();
         let content = revision.content.clone();
@@ -31,9 +65,12 @@ impl DriveService {
         let ask = async {
             let read = move |view: &dyn MetadataView| LocalBlobs::read(view, owner, &content, bytes);
             let blobs = self.metadata.read_owner(owner, read).await?;
-            Ok::<_, Error>(self.losses.states_of(&[&blobs]).await? == [ContentState::Intact])
+            Ok::<_, Error>(self.losses.states_of(&[&blobs]).await?.pop())
         };
-        matches!(timeout(CHECK_TIME_MAX, Box::pin(ask)).await, Ok(Ok(true)))
+        match timeout(CHECK_TIME_MAX, Box::pin(ask)).await {
+            Ok(Ok(Some(state))) => state,
+            _ => ContentState::Unreachable,
+        }
     }
 
     /// Like `is_intact`, and it also reads as much of the revision as the time allows, to find damage.
@@ -52,6 +89,22 @@ impl DriveService {
         self.is_intact(actor, revision).await
             && !matches!(timeout(CHECK_TIME_MAX, Box::pin(read_all)).await, Ok(Err(_)))
     }
+}
+
+/// Returns a revision, and also the file's current revision if that is another one with the same contents.
+fn with_same_head(
+    view: &dyn MetadataView,
+    scope: &TreeScope,
+    entry: EntryId,
+    rev: u64,
+) -> onggi_cluster::Result<Vec<RevisionRecord>> {
+    let Some(record) = scope.find_including_trash(view, entry)? else { return Ok(Vec::new()) };
+    let Some(revision) = tree::query::revision(view, scope.tree, &record, rev)? else { return Ok(Vec::new()) };
+    let same_head = record
+        .file()
+        .map(|file| file.head.clone())
+        .filter(|head| head.rev != rev && head.content_hash.is_some() && head.content_hash == revision.content_hash);
+    Ok([revision].into_iter().chain(same_head).collect())
 }
 
 fn is_in_metadata(revision: &RevisionRecord) -> bool {

@@ -1,16 +1,19 @@
-//! Tests uploads after the server has lost bytes that its records still name. An upload that succeeds must be readable.
+//! Tests uploads and syncs after the server has lost bytes that its records still name. An upload that succeeds must be
+//! readable, and a sync must not delete the last copy of a file.
 
 use std::fs;
 use std::path::PathBuf;
 
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
+
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::client::Client;
 use crate::node::{Node, error_of};
-use crate::place::Place;
+use crate::place::{Place, three_nodes};
 use crate::sync::machine::{Machine, random_bytes};
+use crate::until::until;
 
 fn extents(place: &Place) -> Vec<PathBuf> {
     fs::read_dir(place.data_dir.join("extents")).unwrap().map(|extent| extent.unwrap().path()).collect()
@@ -21,6 +24,19 @@ fn lose_all_bytes(place: &Place, node: Node) -> Node {
     assert!(node.terminate().success());
     for extent in extents(place) {
         fs::remove_file(extent).unwrap();
+    }
+    place.start()
+}
+
+/// Restarts the server of one disk with a wrong bit in the middle of a file.
+fn flip_a_bit_of(place: &Place, node: Node, bytes: &[u8]) -> Node {
+    assert!(node.terminate().success());
+    let middle = &bytes[bytes.len() / 2..][..32];
+    for extent in extents(place) {
+        let mut stored = fs::read(&extent).unwrap();
+        let Some(at) = stored.windows(middle.len()).position(|window| window == middle) else { continue };
+        stored[at] ^= 1;
+        fs::write(extent, stored).unwrap();
     }
     place.start()
 }
@@ -68,7 +84,7 @@ async fn an_upload_of_the_same_contents_replaces_lost_bytes_once() {
     assert_eq!(ana.call("/files/metadata", json!({ "path": "/added" })).await.ok()["private"], true);
 }
 
-/// After a start, the server knows of no damage.
+/// No read has found the damage yet.
 #[tokio::test]
 async fn an_upload_of_the_same_contents_replaces_damaged_bytes() {
     let directory = TempDir::new().unwrap();
@@ -76,19 +92,111 @@ async fn an_upload_of_the_same_contents_replaces_damaged_bytes() {
     let node = place.start();
     let bytes = random_bytes(4, 200_000);
     Client::for_user(&node, "ana").await.put("/damaged", "", &bytes).await.ok();
-    assert!(node.terminate().success());
-    for extent in extents(&place) {
-        let mut stored = fs::read(&extent).unwrap();
-        let Some(at) = stored.windows(32).position(|window| window == &bytes[100_000..100_032]) else { continue };
-        stored[at] ^= 1;
-        fs::write(extent, stored).unwrap();
-    }
 
-    let node = place.start();
+    let node = flip_a_bit_of(&place, node, &bytes);
     let ana = Client::sign_in(&node, "ana").await;
     let before = ana.call("/files/metadata", json!({ "path": "/damaged" })).await.ok();
     assert_ne!(ana.put("/damaged", "", &bytes).await.ok()["rev"], before["rev"]);
     assert!(ana.get("/damaged").await.body == bytes);
+}
+
+#[tokio::test]
+async fn damage_that_a_read_has_found_is_known_after_a_restart() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, "disk");
+    let node = place.start();
+    let bytes = random_bytes(7, 200_000);
+    Client::for_user(&node, "ana").await.put("/damaged", "", &bytes).await.ok();
+    let node = flip_a_bit_of(&place, node, &bytes);
+    let ana = Client::sign_in(&node, "ana").await;
+    assert!(ana.get("/damaged").await.status.is_server_error());
+    assert!(node.terminate().success());
+
+    let node = place.start();
+    let ana = Client::sign_in(&node, "ana").await;
+    assert!(!is_intact(&ana, "/damaged").await);
+}
+
+#[tokio::test]
+async fn the_sync_brings_back_a_lost_file_that_was_deleted_instead_of_deleting_its_last_copy() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, "disk");
+    let node = place.start();
+    Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "one");
+    let bytes = random_bytes(8, 200_000);
+    for path in ["lost", "folder/below/lost", "purged"] {
+        machine.write(path, &bytes);
+    }
+    // The bytes of a small file are in the database, so they survive.
+    machine.write("folder/intact", b"intact");
+    machine.sync();
+
+    let node = lose_all_bytes(&place, node);
+    let ana = Client::sign_in(&node, "ana").await;
+    for path in ["/Docs/lost", "/Docs/folder"] {
+        ana.call("/files/delete", json!({ "path": path })).await.ok();
+    }
+    let deleted = ana.call("/files/delete", json!({ "path": "/Docs/purged" })).await.ok();
+    ana.call("/files/purge", json!({ "trashed": deleted["trashed"] })).await.ok();
+    let done = &machine.sync()["done"];
+    assert_eq!((&done["uploaded"], &done["removed_here"]), (&json!(2), &json!(2)), "{done}");
+    for path in ["lost", "folder/below/lost"] {
+        assert!(machine.read(path) == bytes, "{path}");
+        assert!(ana.get(&format!("/Docs/{path}")).await.body == bytes, "{path}");
+    }
+
+    ana.call("/files/delete", json!({ "path": "/Docs/folder" })).await.ok();
+    machine.sync();
+    assert_eq!(machine.tree().into_keys().collect::<Vec<_>>(), ["lost"], "an intact file is deleted");
+}
+
+#[tokio::test]
+async fn the_sync_keeps_its_copy_of_a_lost_revision_unless_the_newer_one_has_the_same_contents() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, "disk");
+    let node = place.start();
+    Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "one");
+    let bytes = random_bytes(10, 200_000);
+    machine.write("replaced", &bytes);
+    machine.write("repaired", &bytes);
+    machine.sync();
+
+    let node = lose_all_bytes(&place, node);
+    let ana = Client::sign_in(&node, "ana").await;
+    ana.put("/Docs/replaced", "&mode=overwrite", b"other contents").await.ok();
+    ana.put("/Docs/repaired", "&mode=overwrite", &bytes).await.ok();
+    ana.call("/files/delete", json!({ "path": "/Docs/repaired" })).await.ok();
+    machine.sync();
+    let files: Vec<_> = machine.tree().into_iter().collect();
+    let [(name, new), (copy_name, copy)] = &files[..] else { panic!("{} files", files.len()) };
+    assert_eq!((name.as_str(), new.as_deref()), ("replaced", Some(&b"other contents"[..])));
+    assert!(copy_name.starts_with("replaced (conflicted copy") && copy.as_ref() == Some(&bytes), "{copy_name}");
+}
+
+#[tokio::test]
+async fn the_sync_deletes_a_file_only_when_the_disks_of_its_copy_in_the_trash_are_back() {
+    let directory = TempDir::new().unwrap();
+    let (places, [first, second, third]) = three_nodes(&directory);
+    first.wait_until("large files get shards", &["status"], |status| status["safety"]["code"] == "2+1 shards");
+    let ana = Client::for_user(&first, "ana").await;
+    let machine = Machine::for_user(&first, "ana", "one");
+    machine.write("folder/sharded", &random_bytes(9, 1 << 20));
+    machine.write("folder/small", b"small");
+    machine.sync();
+    ana.call("/files/delete", json!({ "path": "/Docs/folder" })).await.ok();
+
+    // The first machine alone has too few shards.
+    assert!(third.terminate().success());
+    let _second = lose_all_bytes(&places[1], second);
+    let output = machine.run_sync();
+    assert!(!output.status.success() && error_of(&output).contains("cannot reach"), "{}", error_of(&output));
+    assert_eq!(machine.tree().into_keys().collect::<Vec<_>>(), ["folder", "folder/sharded"]);
+
+    let _third = places[2].start();
+    until("the sync succeeds", async || machine.run_sync().status.success()).await;
+    assert_eq!(machine.tree().len(), 0);
 }
 
 #[tokio::test]

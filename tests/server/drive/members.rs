@@ -121,6 +121,27 @@ async fn a_shared_folder_has_what_roles_allow() {
     assert_eq!(member.get("/sub/b.txt").await.error(), expected_error(404, "not_found"));
 }
 
+#[tokio::test]
+async fn a_member_can_check_only_the_deleted_files_of_the_shared_folder() {
+    let node = Node::start(&[]);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
+    let inside = ana.put("/plans/old/a.txt", "", b"a").await.ok();
+    let outside = ana.put("/secret.txt", "", b"secret").await.ok();
+    add_member(&ana, "/plans", "ben", "viewer").await;
+    let member = open_share(&ben, "plans").await;
+    let revisions = [&inside, &outside].map(|file| json!({ "id": file["id"], "rev": file["rev"] }));
+    let states = async || member.call("check_revisions", json!({ "revisions": revisions })).await.ok();
+    assert_eq!(states().await["states"], json!(["intact", "not_found"]));
+
+    for path in ["/plans/old", "/secret.txt"] {
+        ana.call("/files/delete", json!({ "path": path })).await.ok();
+    }
+    assert_eq!(states().await["states"], json!(["intact", "not_found"]));
+    let too_many = json!({ "revisions": vec![&revisions[0]; 251] });
+    assert_eq!(member.call("check_revisions", too_many).await.error(), expected_error(400, "invalid"));
+}
+
 /// Ids, roots, cursors and upload sessions are not secrets, so knowing them must not give access.
 #[tokio::test]
 async fn members_reach_nothing_outside_their_share() {
@@ -352,6 +373,7 @@ async fn a_shared_folder_from_a_terminal() {
 
 also_in_a_space!(
     a_shared_folder_has_what_roles_allow,
+    a_member_can_check_only_the_deleted_files_of_the_shared_folder,
     members_reach_nothing_outside_their_share,
     members_see_changes_in_the_share_and_nothing_else,
     a_shared_file_opens_nothing_beside_it,

@@ -35,13 +35,17 @@ impl Machine {
         let dir = home.path().join("synced");
         fs::create_dir(&dir).unwrap();
         let machine = Self { home, dir, name: name.to_owned(), space: place::space_of(user) };
-        let mut login = machine.command();
-        login.args(["login", address, "--user", user, "--password-stdin", "--device", name, "--ca"]);
+        machine.sign_in(address, node, user);
+        machine
+    }
+
+    pub fn sign_in(&self, address: &str, node: &Node, user: &str) {
+        let mut login = self.command();
+        login.args(["login", address, "--user", user, "--password-stdin", "--device", &self.name, "--ca"]);
         login.arg(node.authority()).stdin(Stdio::piped()).stdout(Stdio::null());
         let mut child = login.spawn().unwrap();
         child.stdin.take().unwrap().write_all(PASSWORD.as_bytes()).unwrap();
         assert!(child.wait().unwrap().success());
-        machine
     }
 
     /// Returns a machine with the same folder and sync state, as after a restart.

@@ -379,6 +379,7 @@ fn measure_trees(bed: &mut Bed) {
         shared.find(view, &at("001/file"));
         shared.holds_trashed(view, &item);
         shared.held_trashed(view, &item);
+        shared.holds_or_held(view, file);
         comments::comments(view, space, file, 0, PAGE);
         comments::comment(view, space, file, 1);
         comments::counts(view, space, &[nested, file].into());

@@ -55,6 +55,17 @@ pub struct PageJson {
     /// For the next page or, after the last one, for changes.
     cursor: String,
     has_more: bool,
+    timeline: Timeline,
+}
+
+/// Shows a sync client that the drive was restored from a backup: `store` changes, or `version` falls. Missing files are
+/// then no deletions, and IDs and revisions may have been given out again.
+#[derive(Serialize, ToSchema)]
+pub struct Timeline {
+    /// The ID of the cluster.
+    store: String,
+    /// Rises with each change of the drive.
+    version: u64,
 }
 
 /// List a folder
@@ -168,6 +179,7 @@ async fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> Result<PageJso
         entries: annotate_page(api, actor, page).await?,
         cursor: api.cursors_of(actor).seal(actor.principal.user, &page.next),
         has_more: page.has_more,
+        timeline: Timeline { store: hex::encode(api.services().regions.cluster_id()), version: page.tree_version },
     })
 }
 

@@ -1,9 +1,10 @@
-//! Revisions of a file: list, restore, keep and delete.
+//! Revisions of a file: list, restore, keep, delete and check.
 
 use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::State;
+use onggi_cluster::losses::ContentState;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,6 +16,7 @@ use crate::router::DriveApi;
 
 const PAGE_REVISIONS: usize = 20;
 const PAGE_REVISIONS_MAX: usize = 100;
+const CHECKED_REVISIONS_MAX: usize = 250;
 
 #[derive(Deserialize, ToSchema)]
 pub struct ListRevisions {
@@ -141,4 +143,60 @@ pub async fn delete_revision(
     }
     let entry = api.drive().remove_revision(&actor, found.id, rev).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct CheckRevisions {
+    #[schema(max_items = 250)]
+    revisions: Vec<RevisionReference>,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct RevisionReference {
+    id: String,
+    rev: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct RevisionStates {
+    /// In the order of the request.
+    states: Vec<RevisionState>,
+}
+
+/// `unreachable` means that disks do not answer, so that the bytes may be lost.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RevisionState {
+    Intact,
+    Unreachable,
+    Lost,
+    NotFound,
+}
+
+/// Check that the server still has the bytes of revisions, without reading them
+///
+/// The files may be in the trash. A sync client asks this before it deletes or replaces its own copies.
+#[utoipa::path(
+    post, path = "/files/check_revisions", tag = "revisions", params(Root), request_body = CheckRevisions,
+    responses((status = 200, description = "The state of each revision.", body = RevisionStates)),
+)]
+pub async fn check_revisions(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(arguments): Document<CheckRevisions>,
+) -> Result<Json<RevisionStates>> {
+    if arguments.revisions.len() > CHECKED_REVISIONS_MAX {
+        return Err(DriveError::invalid(format!("`revisions` can have at most {CHECKED_REVISIONS_MAX} items")));
+    }
+    let mut revisions = Vec::new();
+    for RevisionReference { id, rev } in &arguments.revisions {
+        revisions.push((request::entry_id(id)?, request::revision(rev)?));
+    }
+    let states = api.drive().revision_states(&actor, revisions).await?.into_iter().map(|state| match state {
+        Some(ContentState::Intact) => RevisionState::Intact,
+        Some(ContentState::Unreachable) => RevisionState::Unreachable,
+        Some(ContentState::Lost) => RevisionState::Lost,
+        None => RevisionState::NotFound,
+    });
+    Ok(Json(RevisionStates { states: states.collect() }))
 }

@@ -16,6 +16,7 @@ use onggi_tasks::spawn_blocking;
 
 use super::disk::{Changed, Disk};
 use super::execute::OperationContext;
+use super::last_copies::{self, DriveCopy};
 use super::neighbours::{Neighbours, Origins, creates_entry};
 use super::plan::{Action, Operation, groups, plan, plan_beside_moves};
 use super::remote::RemoteTree;
@@ -154,14 +155,15 @@ impl Engine {
                 outcome.is_settled = !is_busy;
                 return Ok(outcome);
             }
-            // A move changes what is left to do, so a new plan follows it.
-            let done = match self.move_from_neighbours(&operations, &mut outcome).await? {
-                0 => {
-                    let operations = self.without_waiting_entries(operations);
-                    self.execute(operations, &mut outcome).await?
-                }
-                moved => moved,
-            };
+            // A move, or a file that is kept, changes what is left to do, so a new plan follows it.
+            let mut done = self.move_from_neighbours(&operations, &mut outcome).await?;
+            if done == 0 {
+                done = self.keep_last_copies(&operations, &mut outcome).await?;
+            }
+            if done == 0 {
+                let operations = self.without_waiting_entries(operations);
+                done = self.execute(operations, &mut outcome).await?;
+            }
             self.neighbours.publish(&self.trees.synced);
             idle_rounds = if done == 0 { idle_rounds + 1 } else { 0 };
             if idle_rounds == IDLE_ROUNDS_MAX {
@@ -221,7 +223,60 @@ impl Engine {
             operations.retain(|planned| !is_below(&planned.key, SHARES_FOLDER));
         }
         operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
+        // A folder cannot be deleted while a file in it has to stay.
+        operations.retain(|Operation { key, action }| {
+            *action != Action::RemoveLocal || below(&outcome.problems, key).next().is_none()
+        });
         operations
+    }
+
+    /// Keeps the local files that are to be deleted or replaced, and that the drive could not give back. A file whose
+    /// contents the drive has lost counts as new from now on. Returns the number of files that are kept.
+    async fn keep_last_copies(&mut self, operations: &[Operation], outcome: &mut Outcome) -> Result<usize> {
+        let mut forgotten = Vec::new();
+        let mut kept = 0;
+        for (key, copy) in last_copies::check(&self.client, &self.trees, operations).await? {
+            match copy {
+                DriveCopy::Intact | DriveCopy::NotFound => continue,
+                DriveCopy::Lost => {
+                    let message = say!(
+                        "{key} is kept, because the drive has lost these contents",
+                        "드라이브에서 이 내용이 손실되어 {key} 파일을 보관합니다"
+                    );
+                    eprintln!("{message}");
+                    forgotten.push(Change::Remove(key));
+                }
+                DriveCopy::Unreachable => {
+                    let reason = pick(
+                        "this file is kept for now, because the drive cannot reach its own copy",
+                        "드라이브가 자체 사본에 접근할 수 없어 이 파일을 당분간 보관합니다",
+                    );
+                    outcome.problems.insert(key, reason.to_owned());
+                    outcome.has_transient_problems = true;
+                }
+            }
+            kept += 1;
+        }
+        self.record(forgotten)?;
+        Ok(kept)
+    }
+
+    /// Forgets what was synced if the drive has been restored to an earlier state. Both sides are then merged.
+    fn follow_timeline(&mut self) -> Result<()> {
+        let known = self.state.timeline()?;
+        let Some(current) = self.remote.timeline().filter(|current| known.as_ref() != Some(*current)) else {
+            return Ok(());
+        };
+        let mut changes = vec![Change::SetTimeline(current.clone())];
+        if known.is_some_and(|known| !current.continues(&known)) {
+            let message = pick(
+                "the drive was restored to an earlier state; both folders are merged, and nothing is deleted",
+                "드라이브가 이전 상태로 복원되었습니다. 두 폴더를 합치며 아무것도 삭제하지 않습니다",
+            );
+            eprintln!("{message}");
+            changes.extend(self.trees.synced.keys().cloned().map(Change::Remove));
+        }
+        self.record(changes)
     }
 
     /// Moves on the server what was moved here from another synced folder. Returns the number of entries it has handled.
@@ -240,16 +295,12 @@ impl Engine {
                 handled += 1;
             } else if let Some(changes) = self.origins.move_here(&self.client, &self.remote, &self.trees, local).await?
             {
-                self.state.commit(&changes).context(StateNotWritten)?;
-                self.apply_changes(changes);
+                self.record(changes)?;
                 outcome.counts.moved += 1;
                 handled += 1;
             }
         }
-        if !returned.is_empty() {
-            self.state.commit(&returned).context(StateNotWritten)?;
-            self.apply_changes(returned);
-        }
+        self.record(returned)?;
         Ok(handled)
     }
 
@@ -281,6 +332,7 @@ impl Engine {
         self.remote.follow_ignore_files(std::mem::take(&mut self.trees.unscanned_folders));
         self.remote.read_ignore_file(self.disk.dir()).await?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
+        self.follow_timeline()?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
         self.disk.apply_read_only(&self.trees.synced, self.trees.is_read_only)?;
         let dir = self.disk.dir().to_owned();
@@ -388,6 +440,15 @@ impl Engine {
         }
     }
 
+    /// Commits changes that follow no write to a local file.
+    fn record(&mut self, changes: Vec<Change>) -> Result<()> {
+        if !changes.is_empty() {
+            self.state.commit(&changes).context(StateNotWritten)?;
+            self.apply_changes(changes);
+        }
+        Ok(())
+    }
+
     fn apply_changes(&mut self, changes: Vec<Change>) {
         for change in changes {
             match change {
@@ -401,7 +462,7 @@ impl Engine {
                     self.trees.synced.remove(&from);
                     self.trees.synced.insert(to, *synced);
                 }
-                Change::PutChunks(..) => {}
+                Change::PutChunks(..) | Change::SetTimeline(_) => {}
             }
         }
     }

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::disk::HIDDEN;
 use super::saving::RECHECK_DELAY;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
-use crate::client::{DriveClient, Entry, File, Folder, Page, Refused, is_refused};
+use crate::client::{DriveClient, Entry, File, Folder, Page, Refused, Timeline, is_refused};
 use crate::entries::PAGE_ENTRIES;
 use crate::sync::excluded::Excluded;
 
@@ -23,6 +23,7 @@ pub struct RemoteTree {
     pub path: String,
     excluded: Excluded,
     cursor: Option<String>,
+    timeline: Option<Timeline>,
 }
 
 impl RemoteTree {
@@ -49,7 +50,7 @@ impl RemoteTree {
             ))
         };
         let path = folder.path.trim_end_matches('/').to_owned();
-        Ok(Self { id: folder.id, path, excluded, cursor: None })
+        Ok(Self { id: folder.id, path, excluded, cursor: None, timeline: None })
     }
 
     /// Updates `entries` to the current state of the drive.
@@ -75,6 +76,12 @@ impl RemoteTree {
                 }
                 page => page?,
             };
+            let earlier = std::mem::replace(&mut self.timeline, page.timeline);
+            // A restored drive may accept an old cursor, which then stands for other changes.
+            if !is_first && self.timeline.as_ref().zip(earlier).is_some_and(|(now, earlier)| !now.continues(&earlier)) {
+                self.cursor = None;
+                continue;
+            }
             for entry in page.entries {
                 self.apply_entry(entries, entry)?;
             }
@@ -170,6 +177,11 @@ impl RemoteTree {
         format!("{}/{path}", self.path)
     }
 
+    /// Returns the timeline of the state that was read last.
+    pub fn timeline(&self) -> Option<&Timeline> {
+        self.timeline.as_ref()
+    }
+
     /// Returns the position up to which the feed was read.
     pub fn cursor(&self) -> Option<&str> {
         self.cursor.as_deref()
@@ -204,8 +216,13 @@ mod tests {
     async fn an_ignore_file_that_is_being_saved_still_counts() {
         let dir = tempfile::tempdir().unwrap();
         let save = |lines: &str| std::fs::write(dir.path().join(".onggiignore"), lines).unwrap();
-        let mut remote =
-            RemoteTree { id: String::new(), path: String::new(), excluded: Excluded::default(), cursor: None };
+        let mut remote = RemoteTree {
+            id: String::new(),
+            path: String::new(),
+            excluded: Excluded::default(),
+            cursor: None,
+            timeline: None,
+        };
         save("secret");
         remote.read_ignore_file(dir.path()).await.unwrap();
         remote.cursor = Some("listed".to_owned());

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::delta::Chunks;
 use super::handover::Address;
 use super::tree::{Synced, Tree};
-use crate::client::DriveClient;
+use crate::client::{DriveClient, Timeline};
 
 /// The name of the database in the hidden directory.
 pub const FILE: &str = "state.redb";
@@ -57,6 +57,7 @@ pub enum Change {
     Remove(String),
     Relocate { from: String, to: String, synced: Box<Synced> },
     PutChunks(String, Chunks),
+    SetTimeline(Timeline),
 }
 
 impl State {
@@ -113,6 +114,11 @@ impl State {
         self.about("former address")
     }
 
+    /// Returns the latest state of the drive that the sync has seen.
+    pub fn timeline(&self) -> Result<Option<Timeline>> {
+        self.about("timeline")
+    }
+
     /// Binds the database to the same folder in another drive, and replaces the synced entries, all at once.
     pub fn rebind(&self, pair: &Pair, address: &Address, entries: &Tree<Synced>) -> Result<()> {
         let write = self.database.begin_write()?;
@@ -120,6 +126,7 @@ impl State {
             let mut about = write.open_table(ABOUT)?;
             about.insert("pair", serde_json::to_vec(pair)?.as_slice())?;
             about.insert("former address", serde_json::to_vec(address)?.as_slice())?;
+            about.remove("timeline")?;
             let mut synced = write.open_table(SYNCED)?;
             for (key, entry) in entries {
                 synced.insert(key.as_str(), serde_json::to_vec(entry)?.as_slice())?;
@@ -195,6 +202,9 @@ impl State {
                     }
                     Change::PutChunks(key, value) => {
                         chunks.insert(key.as_str(), serde_json::to_vec(value)?.as_slice())?;
+                    }
+                    Change::SetTimeline(timeline) => {
+                        write.open_table(ABOUT)?.insert("timeline", serde_json::to_vec(timeline)?.as_slice())?;
                     }
                 }
             }

@@ -88,12 +88,16 @@ impl SharedFolder {
 
     /// Like `holds_trashed`, but also if the folder that the item was deleted from has gone to the trash since.
     pub fn held_trashed(&self, view: &dyn MetadataView, item: &TrashRecord) -> Result<bool> {
-        let mut folder = item.parent;
+        self.holds_or_held(view, item.parent)
+    }
+
+    /// Returns whether an entry is the folder or lies below it, or did so when it went to the trash.
+    pub fn holds_or_held(&self, view: &dyn MetadataView, mut entry: EntryId) -> Result<bool> {
         for _ in 0..ROUTE_MAX {
-            if folder == self.folder {
+            if entry == self.folder {
                 return Ok(true);
             }
-            let parent = match record::<PlaceRecord>(view, &self.space.place(folder))? {
+            let parent = match record::<PlaceRecord>(view, &self.space.place(entry))? {
                 Some(PlaceRecord::Live { parent, .. }) => Some(parent),
                 Some(PlaceRecord::Trashed { seq }) => {
                     record::<TrashRecord>(view, &self.space.trash(seq))?.map(|above| above.parent)
@@ -101,7 +105,7 @@ impl SharedFolder {
                 None => None,
             };
             let Some(parent) = parent else { break };
-            folder = parent;
+            entry = parent;
         }
         Ok(false)
     }
