@@ -79,9 +79,11 @@ enum Phase {
 }
 
 impl LargeBucketOptions {
-    /// Keeps the bucket in one key range, because the size of a single group is what is measured.
+    /// Keeps the bucket in one key range, because the size of a single group is what is measured. It also puts off the first
+    /// scrub, which would begin after a minute, and read the whole database during some of the runs.
     fn settings(&self) -> Vec<String> {
-        [&["cluster.range_entries_max=0".to_owned()], &self.set[..]].concat()
+        let fixed = ["cluster.range_entries_max=0", "storage.scrub_interval=36500d"].map(str::to_owned);
+        [&fixed[..], &self.set[..]].concat()
     }
 }
 

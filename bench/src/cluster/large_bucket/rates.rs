@@ -5,7 +5,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures::future::join_all;
 use http::Method;
@@ -28,6 +28,9 @@ const PAIRS: usize = 5;
 const PUT_TIME: Duration = Duration::from_secs(3);
 const HEAD_TIME: Duration = Duration::from_millis(1500);
 const HEAD_CLIENTS: usize = 32;
+/// A server is idle if it uses less than this share of a core.
+const IDLE_CORES: f64 = 0.1;
+const IDLE_WITHIN: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy)]
 enum Operation {
@@ -70,6 +73,9 @@ pub async fn compare(
 
     let label = format!("PUT of 4 KiB with random keys, {PUT_CLIENTS} clients");
     report(figures, &label, "an empty bucket", &run_pairs(&fresh, &large, Operation::Put).await?);
+    // The compactions that the PUTs have begun would otherwise count as a cost of the HEADs.
+    fresh.wait_until_idle().await?;
+    large.wait_until_idle().await?;
     let label = format!("HEAD of random keys, {HEAD_CLIENTS} clients, tables on the disk");
     report(figures, &label, "a small bucket", &run_pairs(&fresh, &large, Operation::Head).await?);
     block_in_place(|| large.read_into_page_cache())?;
@@ -123,6 +129,18 @@ impl Store<'_> {
     async fn connect(&self) -> anyhow::Result<Client> {
         let endpoint = self.nodes.root_endpoints()?.pop().context("there is no node")?;
         Client::connect(&endpoint, false).await
+    }
+
+    async fn wait_until_idle(&self) -> anyhow::Result<()> {
+        let started = Instant::now();
+        loop {
+            let before = self.nodes.counters(self.node())?;
+            sleep(Duration::from_secs(1)).await;
+            if self.nodes.counters(self.node())?.since(before).cpu_seconds < IDLE_CORES {
+                return Ok(());
+            }
+            ensure!(started.elapsed() < IDLE_WITHIN, "a server without clients is still busy after {IDLE_WITHIN:?}");
+        }
     }
 
     async fn run(&self, operation: Operation) -> anyhow::Result<Run> {
