@@ -271,9 +271,6 @@ def test_entries(drive):
     assert drive.ask("post", "/files/metadata", json={"path": "/entries"}).json()["type"] == "folder"
     assert drive.ask("post", "/files/metadata", json={"path": "/nowhere"}).status_code == 404
     assert drive.ask("post", "/files/check", json={"id": stored["id"]}).json() == {"intact": True}
-    revisions = [{"id": stored["id"], "rev": rev} for rev in (stored["rev"], "ffff")]
-    states = drive.ask("post", "/files/check_revisions", json={"revisions": revisions}).json()
-    assert states == {"states": ["intact", "not_found"]}
     drive.ask("post", "/files/copy", json={"from": "/entries/a.txt", "to": "/entries/b.txt", "rev": stored["rev"]})
     assert drive.ask("post", "/files/list_copies").json() == {"copies": []}
     drive.ask("post", "/files/move", json={"from": "/entries/b.txt", "to": "/entries/folder/b.txt"})
@@ -335,6 +332,9 @@ def test_revisions(drive):
     assert [revision["reason"] for revision in found["entries"]] == ["restore", "upload", "upload"]
     removed = drive.ask("post", "/files/delete_revision", json={"path": "/revisions/a.txt", "rev": old["rev"]})
     assert removed.json()["revisions"] == 2
+    revisions = [{"id": old["id"], "rev": rev} for rev in (removed.json()["rev"], old["rev"])]
+    checked = drive.ask("post", "/files/check_revisions", json={"revisions": revisions})
+    assert checked.json() == {"states": ["intact", "not_found"]}
     drive.covers("revisions")
 
 

@@ -136,6 +136,7 @@ impl OwnedResources {
             (_, "id") if refers_to_entry => self.file["id"].clone(),
             (_, "from") => self.file["id"].clone(),
             (_, "rev") => self.file["rev"].clone(),
+            (_, "revisions") => json!([{ "id": self.file["id"], "rev": self.file["rev"] }]),
             (_, "path") => json!("/folder"),
             (_, "to") => json!("/mine"),
             (_, "trashed") => self.trashed.clone(),
@@ -234,6 +235,10 @@ async fn nobody_reaches_the_tree_of_another_user() {
         } else if path == "/shared/rename" {
             // Without `root`, it names bob's own drive, which is no space.
             403
+        } else if path == "/files/check_revisions" {
+            // It answers for each revision separately.
+            assert_eq!(told.json()["states"], json!(["not_found"]));
+            200
         } else {
             404
         };
