@@ -58,8 +58,8 @@ pub struct PageJson {
     timeline: Timeline,
 }
 
-/// Shows a sync client that the drive was restored from a backup: `store` changes, or `version` falls. Missing files are
-/// then no deletions, and IDs and revisions may have been given out again.
+/// Shows a sync client that the drive was restored from a backup: `store` changes, or `version` falls. A missing file has
+/// then not been deleted, and IDs and revisions may have been given out again.
 #[derive(Serialize, ToSchema)]
 pub struct Timeline {
     /// The ID of the cluster.

@@ -175,7 +175,8 @@ pub enum RevisionState {
 
 /// Check that the server still has the bytes of revisions, without reading them
 ///
-/// The files may be in the trash. A sync client asks this before it deletes or replaces its own copies.
+/// The files may be in the trash. A sync client asks this before it deletes or replaces its own copies. Bytes on a remote
+/// tier count as intact.
 #[utoipa::path(
     post, path = "/files/check_revisions", tag = "revisions", params(Root), request_body = CheckRevisions,
     responses((status = 200, description = "The state of each revision.", body = RevisionStates)),

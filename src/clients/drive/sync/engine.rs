@@ -19,11 +19,11 @@ use super::execute::OperationContext;
 use super::last_copies::{self, DriveCopy};
 use super::neighbours::{Neighbours, Origins, creates_entry};
 use super::plan::{Action, Operation, groups, plan, plan_beside_moves};
-use super::remote::RemoteTree;
+use super::remote::{RemoteTree, has_gone_back};
 use super::saving::Round;
 use super::scan::scan;
 use super::state::{self, Change, Pair, State, StateNotWritten};
-use super::tree::{LocalItem, Trees, ancestors, below, is_below, parent_of};
+use super::tree::{LocalItem, Synced, Trees, ancestors, below, is_below, parent_of};
 use crate::client::{DriveClient, is_retryable};
 use crate::session::FILES_MAX;
 use crate::sharing;
@@ -263,18 +263,22 @@ impl Engine {
 
     /// Forgets what was synced if the drive has been restored to an earlier state. Both sides are then merged.
     fn follow_timeline(&mut self) -> Result<()> {
+        let Some(current) = self.remote.timeline() else { return Ok(()) };
         let known = self.state.timeline()?;
-        let Some(current) = self.remote.timeline().filter(|current| known.as_ref() != Some(*current)) else {
-            return Ok(());
-        };
-        let mut changes = vec![Change::SetTimeline(current.clone())];
-        if known.is_some_and(|known| !current.continues(&known)) {
+        let synced_revs = self.trees.synced.values().filter_map(Synced::file).map(|(rev, _)| rev);
+        let mut changes = Vec::new();
+        if has_gone_back(current, known.as_ref(), synced_revs) {
             let message = pick(
                 "the drive was restored to an earlier state; both folders are merged, and nothing is deleted",
                 "드라이브가 이전 상태로 복원되었습니다. 두 폴더를 합치며 아무것도 삭제하지 않습니다",
             );
             eprintln!("{message}");
+            self.neighbours.clear();
             changes.extend(self.trees.synced.keys().cloned().map(Change::Remove));
+        }
+        self.neighbours.set_store(&current.store);
+        if known.as_ref() != Some(current) {
+            changes.push(Change::SetTimeline(current.clone()));
         }
         self.record(changes)
     }
@@ -440,7 +444,7 @@ impl Engine {
         }
     }
 
-    /// Commits changes that follow no write to a local file.
+    /// Commits changes without syncing the disk first, because no local file was written.
     fn record(&mut self, changes: Vec<Change>) -> Result<()> {
         if !changes.is_empty() {
             self.state.commit(&changes).context(StateNotWritten)?;

@@ -47,6 +47,8 @@ struct Row {
 struct Index {
     dir: PathBuf,
     pair: Pair,
+    /// The cluster in which the IDs are valid. A restore into another one gives out later IDs again.
+    store: Option<String>,
     rows: Vec<Row>,
     /// Entries that have left the folder, newest first. The sync may have deleted them from the drive.
     departed: Vec<Row>,
@@ -80,9 +82,24 @@ impl Neighbours {
     pub fn open(home: &Path, dir: &Path, pair: &Pair) -> Self {
         let name = hex::encode(&Sha256::digest(dir.as_os_str().as_encoded_bytes())[..16]);
         let file = home.join(INDEXES).join(name).with_extension("json");
-        let empty = || Index { dir: dir.to_owned(), pair: pair.clone(), rows: Vec::new(), departed: Vec::new() };
+        let empty =
+            || Index { dir: dir.to_owned(), pair: pair.clone(), store: None, rows: Vec::new(), departed: Vec::new() };
         let own = read_index(&file).filter(|index| index.pair == *pair).unwrap_or_else(empty);
         Self { file, own }
+    }
+
+    pub fn set_store(&mut self, store: &str) {
+        if self.own.store.as_deref() != Some(store) {
+            self.own.store = Some(store.to_owned());
+            self.write().ok();
+        }
+    }
+
+    /// Forgets all entries, because their IDs may now belong to others.
+    pub fn clear(&mut self) {
+        self.own.rows.clear();
+        self.own.departed.clear();
+        self.write().ok();
     }
 
     /// Brings the index up to date. If it cannot be written, moved files are uploaded, so errors are ignored.
@@ -126,12 +143,13 @@ impl Neighbours {
         for file in files.into_iter().flatten().flatten().map(|file| file.path()) {
             let is_other_index = file != self.file && file.extension().is_some_and(|extension| extension == "json");
             let index = if is_other_index { read_index(&file) } else { None };
-            let Some(Index { dir, pair, rows, departed }) = index else { continue };
+            let Some(Index { dir, pair, store, rows, departed }) = index else { continue };
             let is_same_user = pair.endpoint == self.own.pair.endpoint && pair.user == self.own.pair.user;
             // Nested folders have the same files without any move. So has a folder that was moved as a whole, and is
             // therefore no longer where its index says.
             let is_apart = !dir.starts_with(&self.own.dir) && !self.own.dir.starts_with(&dir);
-            if !is_same_user || !is_apart || !dir.join(HIDDEN).is_dir() {
+            let is_same_store = store.is_none() || store == self.own.store;
+            if !is_same_user || !is_same_store || !is_apart || !dir.join(HIDDEN).is_dir() {
                 continue;
             }
             for row in rows.into_iter().chain(departed) {
@@ -256,5 +274,45 @@ impl Origins {
         };
         let item = LocalItem::File(LocalFile { stamp: local_file.stamp, hash, hashed_ns: 0 });
         Synced::new(&Local { item, ..local.clone() }, &remote)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sync::tree::SyncedItem;
+
+    #[test]
+    fn ids_from_before_a_restore_are_not_offered_to_other_folders() {
+        let home = tempfile::tempdir().unwrap();
+        let open = |name: &str| {
+            let dir = home.path().join(name);
+            std::fs::create_dir_all(dir.join(HIDDEN)).unwrap();
+            let pair = Pair { endpoint: String::new(), user: "ana".to_owned(), folder: name.to_owned(), root: None };
+            let mut neighbours = Neighbours::open(home.path(), &dir, &pair);
+            neighbours.set_store("old");
+            neighbours
+        };
+        let mut source = open("source");
+        let mut target = open("target");
+        let identity = Some(Identity { inode: 1, born_ns: 1 });
+        let path = "moved".to_owned();
+        let synced = Synced {
+            local_path: path.clone(),
+            remote_path: path.clone(),
+            identity,
+            id: "id:7".to_owned(),
+            item: SyncedItem::Folder,
+        };
+        source.publish(&Tree::from([(path.clone(), synced)]));
+        let moved = Local { path, identity, item: LocalItem::Folder };
+        assert!(target.origins().has(&moved));
+
+        target.set_store("restored");
+        assert!(!target.origins().has(&moved), "the source has not noticed the restore");
+        source.clear();
+        source.set_store("restored");
+        source.publish(&Tree::new());
+        assert!(!target.origins().has(&moved), "the source has noticed it");
     }
 }

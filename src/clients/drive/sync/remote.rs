@@ -193,6 +193,17 @@ impl RemoteTree {
 #[error("{0}")]
 pub struct Stopped(pub String);
 
+/// Returns whether the drive is behind what the sync has seen of it. A revision is the version that its upload gave the
+/// drive, so the synced revisions also cover the uploads since the timeline was saved.
+pub fn has_gone_back<'a>(
+    current: &Timeline,
+    saved: Option<&Timeline>,
+    mut synced_revs: impl Iterator<Item = &'a str>,
+) -> bool {
+    saved.is_some_and(|saved| !current.continues(saved))
+        || synced_revs.any(|rev| u64::from_str_radix(rev, 16).is_ok_and(|rev| rev > current.version))
+}
+
 fn is_gone(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == StatusCode::GONE)
 }
@@ -211,6 +222,23 @@ pub fn remote_file(file: &File) -> RemoteFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_drive_has_gone_back_if_it_lacks_a_change_that_was_seen_or_uploaded() {
+        let timeline = |store: &str, version| Timeline { store: store.to_owned(), version };
+        let current = timeline("a", 16);
+        for (saved, rev, expected) in [
+            (Some(timeline("a", 16)), "000000000000010", false),
+            (Some(timeline("a", 15)), "", false),
+            (None, "00000000000000f", false),
+            (Some(timeline("a", 17)), "00000000000000f", true),
+            (Some(timeline("b", 15)), "00000000000000f", true),
+            (Some(timeline("a", 16)), "000000000000011", true),
+            (None, "000000000000011", true),
+        ] {
+            assert_eq!(has_gone_back(&current, saved.as_ref(), [rev].into_iter()), expected, "{saved:?} {rev}");
+        }
+    }
 
     #[tokio::test]
     async fn an_ignore_file_that_is_being_saved_still_counts() {

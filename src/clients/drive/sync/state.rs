@@ -121,12 +121,16 @@ impl State {
 
     /// Binds the database to the same folder in another drive, and replaces the synced entries, all at once.
     pub fn rebind(&self, pair: &Pair, address: &Address, entries: &Tree<Synced>) -> Result<()> {
+        // The other drive counts its own versions.
+        let timeline = self.timeline()?.map(|timeline| Timeline { version: 0, ..timeline });
         let write = self.database.begin_write()?;
         {
             let mut about = write.open_table(ABOUT)?;
             about.insert("pair", serde_json::to_vec(pair)?.as_slice())?;
             about.insert("former address", serde_json::to_vec(address)?.as_slice())?;
-            about.remove("timeline")?;
+            if let Some(timeline) = timeline {
+                about.insert("timeline", serde_json::to_vec(&timeline)?.as_slice())?;
+            }
             let mut synced = write.open_table(SYNCED)?;
             for (key, entry) in entries {
                 synced.insert(key.as_str(), serde_json::to_vec(entry)?.as_slice())?;
