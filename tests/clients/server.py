@@ -40,6 +40,8 @@ class Server:
     web: str
     data_dir: Path
     launch: Callable[[], subprocess.Popen]
+    # Set by a test that has caused damage, which the server reports again after each start.
+    expects_errors: bool = False
 
     @classmethod
     def start(cls, binary: Path, folder: Path, tls: bool, settings: Sequence[str] = (), master_key: str = "") -> "Server":
@@ -109,6 +111,8 @@ class Server:
             raise AssertionError(f"the server did not stop on SIGTERM:\n{self.log_tail()}") from None
         assert status == 0, f"the server ended with {status}:\n{self.log_tail()}"
         complaints = [line for line in self.log.read_text(errors="replace").splitlines() if is_complaint(line)]
+        if self.expects_errors:
+            complaints = [line for line in complaints if "panicked" in line]
         assert not complaints, "the server logged errors:\n" + "\n".join(complaints[:20])
 
     def log_tail(self) -> str:

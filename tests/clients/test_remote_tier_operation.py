@@ -46,14 +46,6 @@ def kill(server):
     server.process.wait()
 
 
-def forgive_errors(server):
-    """The test has caused damage, and the errors about it would fail the test when the server stops."""
-    kill(server)
-    assert "panicked" not in server.log.read_text()
-    server.log.write_text("")
-    server.restart()
-
-
 def damage_local_copy(server, body):
     """Changes a byte in the latest copy of the body on the disk."""
     kill(server)
@@ -210,7 +202,7 @@ def test_a_damaged_restored_copy_does_not_cost_the_tier_its_blob(new_tier, endin
     tier.wait_for_blobs(0)
     assert here.get("k") == body
     assert "fetched from its tier again" in server.log.read_text()
-    forgive_errors(server)
+    server.expects_errors = True
 
 
 def restore_and_damage_two(tier, here):
@@ -237,7 +229,7 @@ def test_an_object_whose_restored_copy_is_damaged_is_read_from_its_tier_and_is_n
     for blob in blobs_on(there):
         there.delete(blob)
     assert sorted(item["name"] for item in admin(server, "lost", "list")["lost"]) == sorted(bodies)
-    forgive_errors(server)
+    server.expects_errors = True
 
 
 def test_an_object_whose_restored_copy_is_damaged_is_replicated_and_mirrored_from_its_tier(new_tier, stack, other_store):  # noqa: F811
@@ -268,7 +260,7 @@ def test_an_object_whose_restored_copy_is_damaged_is_replicated_and_mirrored_fro
     for place in (replica, mirror.place):
         wait_until("the objects have arrived", lambda place=place: sorted(place.list_keys()) == sorted(bodies))
         assert {key: place.get(key) for key in bodies} == bodies
-    forgive_errors(server)
+    server.expects_errors = True
 
 
 def test_a_backup_takes_an_object_from_its_tier_if_the_restored_copy_is_damaged(new_tier, stack, tmp_path):  # noqa: F811
@@ -291,8 +283,8 @@ def test_a_backup_takes_an_object_from_its_tier_if_the_restored_copy_is_damaged(
         tier.remote.place.delete(blob)
     failed = try_admin(server, "backup", "create", tmp_path / "later")
     assert failed.returncode == 1 and all(key in failed.stdout + failed.stderr for key in bodies), failed
-    forgive_errors(server)
-    forgive_errors(other)
+    server.expects_errors = True
+    other.expects_errors = True
 
 
 @pytest.mark.parametrize("new_class", ["STANDARD", COLD])
@@ -305,7 +297,7 @@ def test_a_copy_onto_itself_does_not_lose_an_object_whose_restored_copy_is_damag
     wait_until("the version has moved", lambda: tier.status()["objects"] == int(new_class == COLD))
     tier.wait_for_blobs(int(new_class == COLD))
     assert here.get("k") == body
-    forgive_errors(server)
+    server.expects_errors = True
 
 
 def test_the_bytes_of_a_class_lie_on_its_kind_of_disks(stack, tmp_path):

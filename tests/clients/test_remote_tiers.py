@@ -233,10 +233,9 @@ def test_wrong_bytes_of_the_tier_never_reach_a_client(new_tier):
     there.put(name, stored)
     assert here.get("k") == body
 
-    # These errors are expected, and would fail the test when the server stops.
     errors = [line for line in tier.server.log.read_text().splitlines() if is_complaint(line)]
     assert errors and all("remote tier" in line for line in errors), errors
-    tier.server.log.write_text("")
+    tier.server.expects_errors = True
 
 
 def test_encrypted_objects_stay_encrypted_and_can_be_copied_and_restored(new_tier):

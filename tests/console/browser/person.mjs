@@ -81,6 +81,13 @@ export class Person {
     await this.page.waitForSelector(next)
   }
 
+  /** Reloads the page after the server has ended the session, and waits for the sign-in form. */
+  async findsSessionEnded() {
+    // A page whose request is refused reloads itself, which may interrupt this reload.
+    await this.page.reload().catch(() => {})
+    await this.page.waitForSelector('input[name=username]')
+  }
+
   row(name) {
     return this.page.locator('[role=row]', { has: this.page.getByLabel(`Select ${name}`, { exact: true }) })
   }

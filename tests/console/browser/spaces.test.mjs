@@ -103,8 +103,7 @@ test('a copy in a space shows how far it is', async () => {
 test('one leaves and has no way in, and the team keeps every file', async () => {
   await root.asks(node, 'DELETE', '/admin/v1/users/bob?with_files=true')
   assert.equal((await webdav('GET', 'prices.txt')).status(), 401)
-  await bob.page.reload()
-  await bob.page.waitForSelector('input[name=username]')
+  await bob.findsSessionEnded()
 
   await enters(ana, 'sales')
   await ana.clicks('Trash')
@@ -122,7 +121,7 @@ test('the admin demands a second factor', async () => {
   await root.card('Second factor').getByRole('button', { name: 'Require it' }).click()
   await root.page.click('dialog >> button:text-is("Require it")')
   await root.page.waitForSelector('input[name=username]')
-  await ana.page.reload()
+  await ana.findsSessionEnded()
   await ana.enter(user, 'svg[aria-label^="QR code"]')
 })
 
