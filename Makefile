@@ -45,7 +45,7 @@ help:
 	@echo "make test-packages  install and use them in a new Debian"
 	@echo "make test    every test: Rust, then real S3 clients against the real binary"
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
-	@echo "make soak    the long sweeps: the simulation, and ROUNDS=$(ROUNDS) rounds of each test with random faults"
+	@echo "make soak    the long sweeps: the simulation, ROUNDS=$(ROUNDS) rounds of each test with random faults, and the clients on key ranges"
 	@echo "make lint    formatting and lints of Rust, Python and the web page; licences of dependencies"
 	@echo "make bench   measure Onggi beside the peers on the PATH, and write the figures into the manual (docs/internals/benchmarks.md)"
 
@@ -142,6 +142,7 @@ simulate:
 soak: simulate
 	@.ci/setup test
 	ONGGI_TEST_ROUNDS=$(ROUNDS) .ci/cargo test --workspace --tests --locked --no-fail-fast -- --skip simulation::whatever
+	ONGGI_TEST_KEY_RANGES=1 ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi PYTHONDONTWRITEBYTECODE=1 python3 tests/clients/run.py
 	ONGGI_TEST_ROUNDS=$(ROUNDS) ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi node tests/console/browser.mjs many
 
 # The web page is committed as it was built: is it what its sources make? And then in a browser.

@@ -10,12 +10,16 @@ import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 IS_ON = os.environ.get("ONGGI_TEST_KEY_RANGES") == "1"
 # Variables for servers, so that they also split and merge by themselves while a test runs.
 SETTINGS = {"ONGGI_CLUSTER_RANGE_ENTRIES_MAX": "4", "ONGGI_CLUSTER_RANGE_CHECK_INTERVAL": "100ms"} if IS_ON else {}
 # They lie between the names that the suites use together, such as `copy` and `source`. The splits of one step are in
 # different ranges, so they can run at the same time.
 BOUNDARY_STEPS = [["k"], ["d", "s"], ["b", "o"]]
+
+not_in_divided_buckets = pytest.mark.skipif(IS_ON, reason="it chooses the key ranges of its buckets itself")
 
 # For the S3 URL of each running server: a function that runs `onggi admin`.
 admins: dict[str, Callable[..., subprocess.CompletedProcess]] = {}

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
+import divided_buckets
 from broker_servers import HOST, PASSWORD, USER, Certificates, Kafka, Mosquitto, Nats, RabbitMq, Redis, listening, relay
 from cluster import Cluster
 from drive_user import administer
@@ -125,6 +126,9 @@ def test_nothing_is_lost_while_brokers_are_killed_and_onggi_starts_without_them(
         store.wait_for_delivery(name)
         messages = broker.take(name)
         assert (name, sizes(messages), sizes(messages, "%EC%98%B9%EA%B8%B0+%2B")) == (name, list(range(30)), [1])
+    # Each key range has a queue of its own.
+    if divided_buckets.IS_ON:
+        return
     with brokers["redis"].client() as client:
         assert client.info("commandstats")["cmdstat_rpush"]["calls"] == 2, "one event tests the connection, and all others follow at once"
 
@@ -224,6 +228,7 @@ def test_the_next_host_gets_the_events_if_the_first_has_become_a_replica(store, 
     assert sizes(brokers["redis"].take("failover")) == [0, 1, 2]
 
 
+@divided_buckets.not_in_divided_buckets
 def test_waiting_events_of_writes_and_reads_survive_a_crash_a_split_and_a_restore(brokers, tmp_path):
     redis, keys = brokers["redis"], ["a", "m", "z"]
     with ExitStack() as stack:

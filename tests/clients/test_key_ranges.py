@@ -16,6 +16,7 @@ import requests
 from botocore.exceptions import BotoCoreError, ClientError, FlexibleChecksumError
 
 from cluster import Cluster
+from divided_buckets import not_in_divided_buckets
 from drive_user import administer
 from endpoint import Endpoint
 from payload import KIB, MIB, PART_BYTES_MIN
@@ -146,6 +147,7 @@ def test_an_operator_lists_splits_and_merges(clients, admin):
     assert run("merge", "--at", escape) == [("", None, 8, 40)]
 
 
+@not_in_divided_buckets
 def test_a_range_with_ascending_names_is_cut_at_its_end(stack, tmp_path):
     settings = ["cluster.range_entries_max=600", "cluster.group_entries_max=10000", "cluster.range_check_interval=50ms"]
     server = start(stack, tmp_path / "server", *settings)

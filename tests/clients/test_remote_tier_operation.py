@@ -8,6 +8,7 @@ import time
 import pytest
 import requests
 
+from divided_buckets import not_in_divided_buckets
 from faulty_proxy import Fault
 from payload import MIB, payload
 from remotes import Place, Remote, admin, try_admin
@@ -128,6 +129,7 @@ def test_a_start_that_may_be_that_of_a_snapshot_delays_the_deletes_of_older_blob
     tier.empty_and_remove()
 
 
+@not_in_divided_buckets
 def test_the_status_names_what_depends_on_a_tier_and_alarms_tell_its_faults(new_tier):  # noqa: F811
     tier = new_tier("minio")
     server, there, proxy = tier.server, tier.remote.place, tier.remote.proxy
