@@ -21,7 +21,7 @@ pub(crate) mod drive_bucket;
 mod edits;
 pub mod entries;
 pub mod feed;
-mod intact;
+pub mod intact;
 pub mod links;
 pub mod new_file;
 pub mod parts_upload;

@@ -301,6 +301,9 @@ def test_listing(drive):
     assert not drive.ask("post", "/files/wait", json={"cursor": cursor, "timeout": 1}).json()["changes"]
     drive.ask("post", "/files/delete", json={"path": "/listing/a.txt"})
     assert drive.ask("post", "/files/wait", json={"cursor": cursor, "timeout": 30}).json()["changes"]
+    seen = {"version": page["timeline"]["version"], "stamp": page["timeline"]["stamp"]}
+    assert drive.ask("post", "/files/check_timeline", json=seen).json()["continues"]
+    assert not drive.ask("post", "/files/check_timeline", json=seen | {"stamp": "0"}).json()["continues"]
     told = drive.ask("get", "/files/events", params={"cursor": cursor}, stream=True)
     event = next(line for line in told.iter_lines() if line.startswith(b"data: "))
     told.close()

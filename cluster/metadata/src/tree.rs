@@ -54,11 +54,14 @@ pub struct Totals {
 }
 
 /// How far the feed was searched for vacated places to forget. The rows of entries stay, and are not read again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Record)]
 #[record("feed trim record")]
 pub struct FeedTrimRecord {
     /// No row up to this seq is about a vacated place.
     pub seq: u64,
+    /// The stamps up to this seq have been deleted.
+    #[since(level = 4)]
+    pub stamp_floor: u64,
 }
 
 /// The length of a path, with a slash before each name.
@@ -246,6 +249,16 @@ pub struct MomentRecord {
 impl MomentRecord {
     /// The number of a span is its first millisecond divided by this.
     pub const SPAN_MS: u64 = 600_000;
+}
+
+/// Identifies the state of a tree at one seq. A tree that goes back to an earlier state gives out its seqs again, but with
+/// other stamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("stamp record")]
+pub struct StampRecord {
+    /// Random bits of the command's request id.
+    pub stamp: u64,
+    pub time_ms: u64,
 }
 
 /// Recent deletes of devices (docs/files/sharing.md). The device that deleted last is at the end.

@@ -239,13 +239,18 @@ impl Tree<'_> {
     }
 
     async fn trim_feed(&self, retention: Duration) -> Result<()> {
-        let trim = TreeChange::TrimFeed { before_ms: self.cutoff_ms(retention), limit: ROWS };
+        let before_ms = self.cutoff_ms(retention);
+        let trim = TreeChange::TrimFeed { before_ms, limit: ROWS };
         // Usually nothing is due, which this read shows without a command. From format level 3 on, the command also
         // notes how far the feed has no vacated places, so that no later read passes those rows again.
         let rows_max = if self.client.level() >= FEED_MARK_LEVEL { ROWS as usize } else { usize::MAX };
-        let oldest = self.read(move |view, tree| tree::query::vacated_places(view, tree, 1, rows_max)).await?;
-        let is_due = oldest.is_truncated
-            || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < self.cutoff_ms(retention));
+        let is_due = self.read(move |view, tree| {
+            let oldest = tree::query::vacated_places(view, tree, 1, rows_max)?;
+            Ok(oldest.is_truncated
+                || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < before_ms)
+                || !tree::query::expired_stamps(view, tree, before_ms, 1)?.is_empty())
+        });
+        let is_due = is_due.await?;
         while is_due && self.change(trim.clone()).await? == (Outcome::Purged { more: true }) {}
         Ok(())
     }

@@ -215,6 +215,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(comments::mentions),
         routes!(listing::list),
         routes!(listing::list_continue),
+        routes!(listing::check_timeline),
         routes!(listing::latest_cursor),
         routes!(listing::wait),
         routes!(listing::events),

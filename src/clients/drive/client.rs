@@ -449,18 +449,15 @@ pub struct Page {
     pub timeline: Option<Timeline>,
 }
 
-/// The cluster that has a drive, and the number of the drive's latest change.
+/// The cluster that has a drive, and the number and stamp of the drive's latest change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
     pub store: String,
     pub version: u64,
-}
-
-impl Timeline {
-    /// Returns whether the drive has only moved forward since `earlier`. A restore from a backup moves it back.
-    pub fn continues(&self, earlier: &Self) -> bool {
-        self.store == earlier.store && self.version >= earlier.version
-    }
+    pub stamp: Option<String>,
+    /// Changes when the server restarts.
+    #[serde(default)]
+    pub process: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

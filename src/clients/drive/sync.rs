@@ -16,6 +16,7 @@ mod remote;
 mod saving;
 mod scan;
 mod state;
+mod timeline;
 mod tree;
 mod watch;
 

@@ -69,6 +69,8 @@ pub struct Page {
     pub has_more: bool,
     /// The number of the tree's latest change. In a listing, that is as of the first page.
     pub tree_version: u64,
+    /// Distinguishes that change from a lost one with the same number. Below format level 4, changes have no stamp.
+    pub tree_stamp: Option<u64>,
 }
 
 fn count_comments(view: &dyn MetadataView, tree: TreeSpace, items: &[Item]) -> ClusterResult<BTreeMap<EntryId, u64>> {
@@ -127,7 +129,8 @@ impl Listing<'_> {
             None => Stage::Changes { seq, within: None },
         };
         let next = Position { tree: tree.0.bucket, folder: folder.record.id, recursive, stage };
-        Ok(Page { items, comments, next, has_more, tree_version: seq })
+        let tree_stamp = tree::query::stamp(view, tree, seq)?;
+        Ok(Page { items, comments, next, has_more, tree_version: seq, tree_stamp })
     }
 }
 
@@ -243,25 +246,29 @@ impl DriveService {
         limit: usize,
     ) -> Result<Page> {
         let owner = actor.principal.owner_key();
-        let Position { tree: cursor_tree, folder, recursive, .. } = position.clone();
-        let (items, comments, next, has_more, tree_version) = self
-            .read_within(actor, move |view, scope| {
-                let tree = scope.tree;
-                let Some(record) = tree::query::tree(view, owner, tree.0.bucket)? else { return Ok(None) };
-                let is_cursor_valid =
-                    tree.0.bucket == cursor_tree && (record.feed_floor..=record.seq).contains(&after.seq);
-                if !is_cursor_valid || !scope.contains(view, folder)? {
-                    return Ok(None);
-                }
-                let page = tree::query::changes(view, tree, folder, recursive, &after, limit)?;
-                let items: Vec<Item> = page.events.into_iter().map(|event| scope.visible_item(event.into())).collect();
-                let comments = count_comments(view, tree, &items)?;
-                Ok(Some((items, comments, page.next, page.has_more, record.seq)))
-            })
-            .await?
-            .ok_or(Error::CursorReset)?;
-        let stage = Stage::Changes { seq: next.seq, within: next.within };
-        Ok(Page { items, comments, next: Position { stage, ..position }, has_more, tree_version })
+        let Position { tree: cursor_tree, folder, recursive, .. } = position;
+        self.read_within(actor, move |view, scope| {
+            let tree = scope.tree;
+            let Some(record) = tree::query::tree(view, owner, tree.0.bucket)? else { return Ok(None) };
+            let is_cursor_valid = tree.0.bucket == cursor_tree && (record.feed_floor..=record.seq).contains(&after.seq);
+            if !is_cursor_valid || !scope.contains(view, folder)? {
+                return Ok(None);
+            }
+            let page = tree::query::changes(view, tree, folder, recursive, &after, limit)?;
+            let items: Vec<Item> = page.events.into_iter().map(|event| scope.visible_item(event.into())).collect();
+            let comments = count_comments(view, tree, &items)?;
+            let stage = Stage::Changes { seq: page.next.seq, within: page.next.within };
+            let next = Position { tree: cursor_tree, folder, recursive, stage };
+            let tree_stamp = tree::query::stamp(view, tree, record.seq)?;
+            Ok(Some(Page { items, comments, next, has_more: page.has_more, tree_version: record.seq, tree_stamp }))
+        })
+        .await?
+        .ok_or(Error::CursorReset)
+    }
+
+    /// Returns whether the present state of the tree follows from the one that a page has shown with this version and stamp.
+    pub async fn has_been_at(&self, actor: &Actor, version: u64, stamp: u64) -> Result<bool> {
+        self.read_within(actor, move |view, scope| tree::query::has_been_at(view, scope.tree, version, stamp)).await
     }
 
     /// Returns whether `next_page` would return something.

@@ -22,20 +22,29 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 /// The most revisions of one request that are checked at once.
 const CHECKS_MAX: usize = 16;
 
+/// A revision of which a client has a copy.
+#[derive(Clone, Copy, Debug)]
+pub struct KnownRevision {
+    pub entry: EntryId,
+    pub rev: u64,
+    /// A drive that has lost changes may have given the entry's id and the revision to other contents.
+    pub content_hash: Option<[u8; 32]>,
+}
+
 impl DriveService {
     /// Returns the state of the contents of each revision, which may belong to a file in the trash. The state is `None` if
     /// there is no such revision. The contents of an older revision count as intact if the current one has them too.
     pub async fn revision_states(
         &self,
         actor: &Actor,
-        revisions: Vec<(EntryId, u64)>,
+        revisions: Vec<KnownRevision>,
     ) -> Result<Vec<Option<ContentState>>> {
-        let checks = revisions.into_iter().map(|(entry, rev)| self.revision_state(actor, entry, rev));
+        let checks = revisions.into_iter().map(|known| self.revision_state(actor, known));
         stream::iter(checks).buffered(CHECKS_MAX).try_collect().await
     }
 
-    async fn revision_state(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<Option<ContentState>> {
-        let find = move |view: &dyn MetadataView, scope: &TreeScope| with_same_head(view, scope, entry, rev);
+    async fn revision_state(&self, actor: &Actor, known: KnownRevision) -> Result<Option<ContentState>> {
+        let find = move |view: &dyn MetadataView, scope: &TreeScope| with_same_head(view, scope, known);
         let copies = self.read_within(actor, find).await?;
         let mut best = None;
         for revision in &copies {
@@ -95,11 +104,13 @@ impl DriveService {
 fn with_same_head(
     view: &dyn MetadataView,
     scope: &TreeScope,
-    entry: EntryId,
-    rev: u64,
+    KnownRevision { entry, rev, content_hash }: KnownRevision,
 ) -> onggi_cluster::Result<Vec<RevisionRecord>> {
     let Some(record) = scope.find_including_trash(view, entry)? else { return Ok(Vec::new()) };
     let Some(revision) = tree::query::revision(view, scope.tree, &record, rev)? else { return Ok(Vec::new()) };
+    if revision.content_hash.zip(content_hash).is_some_and(|(stored, known)| stored != known) {
+        return Ok(Vec::new());
+    }
     let same_head = record
         .file()
         .map(|file| file.head.clone())

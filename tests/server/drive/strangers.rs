@@ -151,7 +151,8 @@ impl OwnedResources {
             (_, "comment" | "text") => json!("1"),
             (_, "password") => Value::Null,
             (_, "first" | "at") => json!(0),
-            (_, "bytes") => json!(1),
+            (_, "bytes" | "version") => json!(1),
+            (_, "stamp") => json!("1"),
             (path, _) => panic!("`Things::value` needs a value for `{field}` of {path}"),
         }
     }
@@ -238,6 +239,9 @@ async fn nobody_reaches_the_tree_of_another_user() {
         } else if path == "/files/check_revisions" {
             // It answers for each revision separately.
             assert_eq!(told.json()["states"], json!(["not_found"]));
+            200
+        } else if path == "/files/check_timeline" {
+            // Without `root`, it names bob's own drive.
             200
         } else {
             404

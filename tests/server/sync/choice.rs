@@ -1,7 +1,7 @@
 //! Tests what is synced: the ignore file, selected subfolders, and folders that other users share.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::Output;
 
 use serde_json::json;
@@ -149,3 +149,33 @@ also_in_a_space!(
     unselected_folders_are_neither_fetched_nor_deleted,
     a_shared_folder_is_synced_as_far_as_the_role_allows,
 );
+
+#[tokio::test]
+async fn a_file_that_changes_during_a_long_listing_is_not_deleted() {
+    let node = Node::start(&[]);
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
+    one.write(".onggiignore", b"/many\n");
+    one.write("z.txt", b"first");
+    one.sync();
+    // The ignored folder fills the first two pages of a listing.
+    ana.put("/Docs/many/file", "", b"").await.ok();
+    for number in 0..12 {
+        ana.call("/files/copy", json!({ "from": "/Docs/many", "to": "/copy" })).await.ok();
+        ana.call("/files/move", json!({ "from": "/copy", "to": format!("/Docs/many/{number}") })).await.ok();
+    }
+
+    let mut sync = one.sync_command().arg("--once").spawn().unwrap();
+    let before = fs::metadata(one.at("z.txt")).unwrap().ino();
+    // The edits end when the sync has deleted or replaced the file.
+    for edit in 0.. {
+        let is_untouched = fs::metadata(one.at("z.txt")).is_ok_and(|file| file.ino() == before);
+        if !is_untouched || sync.try_wait().unwrap().is_some() {
+            break;
+        }
+        ana.put("/Docs/z.txt", "&mode=overwrite", format!("edit {edit}").as_bytes()).await.ok();
+    }
+    let output = sync.wait_with_output().unwrap();
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["done"]["removed_here"], 0, "{report}");
+}

@@ -364,6 +364,9 @@ fn measure_trees(bed: &mut Bed) {
         tree::changes(view, space, root, true, &ChangesAfter::default(), PAGE);
         tree::feed_events(view, space, 0, PAGE);
         tree::vacated_places(view, space, 1, PAGE);
+        tree::stamp(view, space, 1);
+        tree::has_been_at(view, space, u64::MAX, 0);
+        tree::expired_stamps(view, space, u64::MAX, PAGE);
         tree::preview(view, space, &rewind);
         tree::earliest(view, space);
         tree::region_drive(view, space, &other);

@@ -148,6 +148,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (tree.file_change(7), of_tree(TreeKey::FileChange { seq: 7 })),
         (tree.path_bound(entry), of_tree(TreeKey::PathBound(entry))),
         (tree.feed_trim(), of_tree(TreeKey::FeedTrim)),
+        (tree.stamp(7), of_tree(TreeKey::Stamp { seq: 7 })),
         (tree.brake(), of_tree(TreeKey::Brake)),
         (tree.moment(300), of_tree(TreeKey::Moment { span: 300 })),
         (tree.copy(entry), of_tree(TreeKey::Copy(entry))),

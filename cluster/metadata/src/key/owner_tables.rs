@@ -264,6 +264,9 @@ keys! {
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x4C moment = Moment { span: u64 }, moments();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `StampRecord` of the command that brought the tree to `seq`.
+        0x62 stamp = Stamp { seq: u64 }, stamps();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x4D brake = Brake;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// The copy in progress that will be this folder.

@@ -11,6 +11,7 @@ pub(crate) mod list;
 mod past;
 mod rewind;
 pub mod shared_folder;
+mod stamps;
 mod walk;
 
 pub use crate::tree::twins::{
@@ -26,6 +27,7 @@ pub use list::{
 };
 pub use rewind::{Preview, earliest, preview};
 pub use shared_folder::SharedFolder;
+pub use stamps::{expired_stamps, has_been_at, stamp};
 pub use walk::{OriginalsPage, copies, originals};
 pub use walk::{Walk, WalkPage, Walked, limit_below, walk, walk_where};
 

@@ -129,6 +129,7 @@ impl TreeRecords {
             }
             TreeKey::FeedTrim => self.feed_trim = FeedTrimRecord::from_bytes(value).unwrap(),
             TreeKey::SessionPart { .. }
+            | TreeKey::Stamp { .. }
             | TreeKey::Link(_)
             | TreeKey::Moment { .. }
             | TreeKey::Brake

@@ -1,5 +1,6 @@
 //! Lists a folder, and then its changes. One cursor leads through both.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -23,7 +24,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::annotations::annotate_page;
 use crate::entry_json::EntryJson;
-use crate::error::Result;
+use crate::error::{DriveError, Result};
 use crate::long_poll::{self, Waited};
 use crate::request::{self, Document, OwnOrSharedDrive, Root};
 use crate::router::DriveApi;
@@ -35,6 +36,8 @@ const PAGE_ENTRIES_MAX: usize = 2000;
 const WAIT_SECONDS: u64 = 30;
 
 const WAIT_SECONDS_MAX: u64 = 300;
+
+static PROCESS_ID: LazyLock<u64> = LazyLock::new(rand::random);
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = ListFolder)]
@@ -58,14 +61,21 @@ pub struct PageJson {
     timeline: Timeline,
 }
 
-/// Shows a sync client that the drive was restored from a backup: `store` changes, or `version` falls. A missing file has
-/// then not been deleted, and IDs and revisions may have been given out again.
+/// Shows a sync client that the drive has gone back to an earlier state: `store` changes, `version` falls, or
+/// `/files/check_timeline` says so. A missing file has then not been deleted, and IDs and revisions may have been given out
+/// again.
 #[derive(Serialize, ToSchema)]
 pub struct Timeline {
     /// The ID of the cluster.
     store: String,
     /// Rises with each change of the drive.
     version: u64,
+    /// Distinguishes this version from a lost one with the same number. It is missing until the drive's first change at
+    /// format level 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stamp: Option<String>,
+    /// Identifies the server process that has answered. No change is lost while one process keeps running.
+    process: String,
 }
 
 /// List a folder
@@ -113,6 +123,36 @@ pub async fn list_continue(
     let position = open_cursor(&api, &actor, &arguments.cursor)?;
     let page = api.drive().next_page(&actor, position, entries_max(arguments.limit)).await?;
     Ok(Json(page_json(&api, &actor, &page).await?))
+}
+
+/// The `timeline` of an earlier page.
+#[derive(Deserialize, ToSchema)]
+pub struct CheckTimeline {
+    version: u64,
+    stamp: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct TimelineChecked {
+    /// False if the drive has lost changes that the earlier page included.
+    continues: bool,
+}
+
+/// Check that the drive has not gone back to before an earlier page
+///
+/// A restore or a recovery can discard changes, and later changes then get the same versions.
+#[utoipa::path(
+    post, path = "/files/check_timeline", tag = "listing", params(Root), request_body = CheckTimeline,
+    responses((status = 200, description = "Whether the drive continues from that page.", body = TimelineChecked)),
+)]
+pub async fn check_timeline(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(arguments): Document<CheckTimeline>,
+) -> Result<Json<TimelineChecked>> {
+    let stamp = u64::from_str_radix(&arguments.stamp, 16);
+    let stamp = stamp.map_err(|_| DriveError::invalid("`stamp` must be that of a page's `timeline`"))?;
+    Ok(Json(TimelineChecked { continues: api.drive().has_been_at(&actor, arguments.version, stamp).await? }))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -179,7 +219,12 @@ async fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> Result<PageJso
         entries: annotate_page(api, actor, page).await?,
         cursor: api.cursors_of(actor).seal(actor.principal.user, &page.next),
         has_more: page.has_more,
-        timeline: Timeline { store: hex::encode(api.services().regions.cluster_id()), version: page.tree_version },
+        timeline: Timeline {
+            store: hex::encode(api.services().regions.cluster_id()),
+            version: page.tree_version,
+            stamp: page.tree_stamp.map(|stamp| format!("{stamp:016x}")),
+            process: format!("{:016x}", *PROCESS_ID),
+        },
     })
 }
 

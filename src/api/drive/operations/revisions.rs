@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::losses::ContentState;
+use onggi_services::drive::intact::KnownRevision;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::annotations::Authors;
 use crate::entry_json::{EntryJson, RevisionJson};
 use crate::error::{DriveError, Result};
+use crate::file_metadata;
 use crate::request::{self, Document, EntryReference, ManagedDrive, OwnOrSharedDrive, Root, SpaceRoot};
 use crate::router::DriveApi;
 
@@ -155,6 +157,8 @@ pub struct CheckRevisions {
 pub struct RevisionReference {
     id: String,
     rev: String,
+    /// If given, a revision with another hash counts as `not_found`.
+    content_hash: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -190,8 +194,9 @@ pub async fn check_revisions(
         return Err(DriveError::invalid(format!("`revisions` can have at most {CHECKED_REVISIONS_MAX} items")));
     }
     let mut revisions = Vec::new();
-    for RevisionReference { id, rev } in &arguments.revisions {
-        revisions.push((request::entry_id(id)?, request::revision(rev)?));
+    for RevisionReference { id, rev, content_hash } in &arguments.revisions {
+        let content_hash = content_hash.as_deref().map(file_metadata::content_hash).transpose()?;
+        revisions.push(KnownRevision { entry: request::entry_id(id)?, rev: request::revision(rev)?, content_hash });
     }
     let states = api.drive().revision_states(&actor, revisions).await?.into_iter().map(|state| match state {
         Some(ContentState::Intact) => RevisionState::Intact,

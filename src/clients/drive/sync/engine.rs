@@ -19,11 +19,12 @@ use super::execute::OperationContext;
 use super::last_copies::{self, DriveCopy};
 use super::neighbours::{Neighbours, Origins, creates_entry};
 use super::plan::{Action, Operation, groups, plan, plan_beside_moves};
-use super::remote::{RemoteTree, has_gone_back};
+use super::remote::RemoteTree;
 use super::saving::Round;
 use super::scan::scan;
 use super::state::{self, Change, Pair, State, StateNotWritten};
-use super::tree::{LocalItem, Synced, Trees, ancestors, below, is_below, parent_of};
+use super::timeline;
+use super::tree::{LocalItem, Trees, ancestors, below, is_below, parent_of};
 use crate::client::{DriveClient, is_retryable};
 use crate::session::FILES_MAX;
 use crate::sharing;
@@ -94,10 +95,11 @@ impl Engine {
         device: &str,
         excluded: Excluded,
     ) -> Result<Self> {
-        let remote = RemoteTree::open(&client, path, excluded).await?;
+        let mut remote = RemoteTree::open(&client, path, excluded).await?;
         let disk = Disk::open(dir, device)?;
         let pair = Pair::new(&client, remote.id.clone());
         let state = State::open(&disk.hidden(state::FILE), &pair)?;
+        remote.continue_from(state.timeline()?);
         let trees = Trees { synced: state.synced()?, ..Trees::default() };
         disk.recover(&trees.synced)?;
         let mut neighbours = Neighbours::open(client.home(), dir, &pair);
@@ -261,13 +263,18 @@ impl Engine {
         Ok(kept)
     }
 
-    /// Forgets what was synced if the drive has been restored to an earlier state. Both sides are then merged.
-    fn follow_timeline(&mut self) -> Result<()> {
-        let Some(current) = self.remote.timeline() else { return Ok(()) };
-        let known = self.state.timeline()?;
-        let synced_revs = self.trees.synced.values().filter_map(Synced::file).map(|(rev, _)| rev);
+    /// Forgets what was synced if the drive has gone back to an earlier state. Both sides are then merged.
+    async fn follow_timeline(&mut self) -> Result<()> {
+        let current = self.remote.timeline().cloned();
+        let saved = self.state.timeline()?;
+        let mut has_gone_back = self.remote.take_gone_back();
+        if let Some(current) = &current
+            && !has_gone_back
+        {
+            has_gone_back = timeline::has_lost_changes(&self.client, &self.trees, saved.as_ref(), current).await?;
+        }
         let mut changes = Vec::new();
-        if has_gone_back(current, known.as_ref(), synced_revs) {
+        if has_gone_back {
             let message = pick(
                 "the drive was restored to an earlier state; both folders are merged, and nothing is deleted",
                 "드라이브가 이전 상태로 복원되었습니다. 두 폴더를 합치며 아무것도 삭제하지 않습니다",
@@ -276,9 +283,11 @@ impl Engine {
             self.neighbours.clear();
             changes.extend(self.trees.synced.keys().cloned().map(Change::Remove));
         }
-        self.neighbours.set_store(&current.store);
-        if known.as_ref() != Some(current) {
-            changes.push(Change::SetTimeline(current.clone()));
+        if let Some(current) = &current {
+            self.neighbours.set_store(&current.store);
+        }
+        if saved != current && (current.is_some() || has_gone_back) {
+            changes.push(Change::SetTimeline(current));
         }
         self.record(changes)
     }
@@ -336,7 +345,7 @@ impl Engine {
         self.remote.follow_ignore_files(std::mem::take(&mut self.trees.unscanned_folders));
         self.remote.read_ignore_file(self.disk.dir()).await?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
-        self.follow_timeline()?;
+        self.follow_timeline().await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
         self.disk.apply_read_only(&self.trees.synced, self.trees.is_read_only)?;
         let dir = self.disk.dir().to_owned();

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::plan::{Action, Operation};
-use super::tree::Trees;
+use super::tree::{Synced, Trees};
 use crate::client::{DriveClient, Refused, is_missing};
 
 /// The most revisions that the server checks in one request.
@@ -20,7 +20,7 @@ pub enum DriveCopy {
     /// Some of its disks do not answer.
     Unreachable,
     Lost,
-    /// Somebody has deleted it permanently.
+    /// Somebody has deleted it permanently, or the drive has lost the upload.
     NotFound,
 }
 
@@ -29,17 +29,25 @@ struct RevisionStates {
     states: Vec<DriveCopy>,
 }
 
-/// Returns the key of each local file that the operations would discard, with the state of its synced revision. Returns
-/// nothing if the server is an earlier release, which cannot check that.
+/// Returns the key of each local file that the operations would discard, with the state of its synced revision.
 pub async fn check(client: &DriveClient, trees: &Trees, operations: &[Operation]) -> Result<Vec<(String, DriveCopy)>> {
     let discarded = operations.iter().filter(|Operation { key, action }| {
         matches!(action, Action::RemoveLocal | Action::Download) && trees.local.contains_key(key)
     });
-    let revisions = discarded.filter_map(|Operation { key, .. }| {
-        let synced = trees.synced.get(key)?;
+    states(client, discarded.filter_map(|Operation { key, .. }| trees.synced.get_key_value(key))).await
+}
+
+/// Returns the key of each file among the entries, with the state of its synced revision. Returns nothing if the server is
+/// an earlier release, which cannot check that.
+pub async fn states(
+    client: &DriveClient,
+    entries: impl Iterator<Item = (&String, &Synced)>,
+) -> Result<Vec<(String, DriveCopy)>> {
+    let revisions = entries.filter_map(|(key, synced)| {
         // After a handover, a file has no revision unless it is the same on both sides.
-        let (rev, _) = synced.file().filter(|(rev, _)| !rev.is_empty())?;
-        Some((key.clone(), json!({ "id": synced.id, "rev": rev })))
+        let (rev, local) = synced.file().filter(|(rev, _)| !rev.is_empty())?;
+        let hash = Some(&local.hash).filter(|hash| !hash.is_empty());
+        Some((key.clone(), json!({ "id": synced.id, "rev": rev, "content_hash": hash })))
     });
     let (keys, revisions): (Vec<String>, Vec<Value>) = revisions.unzip();
     let mut states = Vec::new();

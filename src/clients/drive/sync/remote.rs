@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::disk::HIDDEN;
 use super::saving::RECHECK_DELAY;
+use super::timeline;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
 use crate::client::{DriveClient, Entry, File, Folder, Page, Refused, Timeline, is_refused};
 use crate::entries::PAGE_ENTRIES;
@@ -23,7 +24,12 @@ pub struct RemoteTree {
     pub path: String,
     excluded: Excluded,
     cursor: Option<String>,
+    /// Whether the cursor is in the later pages of a listing, which omit the entries that have changed since the first.
+    is_in_later_pages: bool,
+    /// The timeline of the last page, or the saved one before the first page. Each page must continue it. A server of an
+    /// earlier release sends none.
     timeline: Option<Timeline>,
+    has_gone_back: bool,
 }
 
 impl RemoteTree {
@@ -50,7 +56,20 @@ impl RemoteTree {
             ))
         };
         let path = folder.path.trim_end_matches('/').to_owned();
-        Ok(Self { id: folder.id, path, excluded, cursor: None, timeline: None })
+        Ok(Self {
+            id: folder.id,
+            path,
+            excluded,
+            cursor: None,
+            timeline: None,
+            is_in_later_pages: false,
+            has_gone_back: false,
+        })
+    }
+
+    /// Sets the timeline that an earlier run has seen last.
+    pub fn continue_from(&mut self, saved: Option<Timeline>) {
+        self.timeline = saved;
     }
 
     /// Updates `entries` to the current state of the drive.
@@ -76,17 +95,25 @@ impl RemoteTree {
                 }
                 page => page?,
             };
-            let earlier = std::mem::replace(&mut self.timeline, page.timeline);
-            // A restored drive may accept an old cursor, which then stands for other changes.
-            if !is_first && self.timeline.as_ref().zip(earlier).is_some_and(|(now, earlier)| !now.continues(&earlier)) {
+            if let Some(earlier) = &self.timeline
+                && !timeline::continues(client, earlier, page.timeline.as_ref()).await?
+            {
+                // The drive may have accepted an old cursor, which now stands for other changes.
                 self.cursor = None;
+                self.timeline = None;
+                self.has_gone_back = true;
                 continue;
             }
+            self.timeline = page.timeline;
             for entry in page.entries {
                 self.apply_entry(entries, entry)?;
             }
             self.cursor = Some(page.cursor);
-            if !page.has_more {
+            if is_first {
+                self.is_in_later_pages = page.has_more;
+            }
+            // What a listing has omitted comes with the changes after it, and would look deleted until then.
+            if !page.has_more && !std::mem::take(&mut self.is_in_later_pages) {
                 return Ok(());
             }
         }
@@ -182,6 +209,11 @@ impl RemoteTree {
         self.timeline.as_ref()
     }
 
+    /// Returns whether the drive has gone back to an earlier state since the last call.
+    pub fn take_gone_back(&mut self) -> bool {
+        std::mem::take(&mut self.has_gone_back)
+    }
+
     /// Returns the position up to which the feed was read.
     pub fn cursor(&self) -> Option<&str> {
         self.cursor.as_deref()
@@ -192,17 +224,6 @@ impl RemoteTree {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Stopped(pub String);
-
-/// Returns whether the drive is behind what the sync has seen of it. A revision is the version that its upload gave the
-/// drive, so the synced revisions also cover the uploads since the timeline was saved.
-pub fn has_gone_back<'a>(
-    current: &Timeline,
-    saved: Option<&Timeline>,
-    mut synced_revs: impl Iterator<Item = &'a str>,
-) -> bool {
-    saved.is_some_and(|saved| !current.continues(saved))
-        || synced_revs.any(|rev| u64::from_str_radix(rev, 16).is_ok_and(|rev| rev > current.version))
-}
 
 fn is_gone(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == StatusCode::GONE)
@@ -223,23 +244,6 @@ pub fn remote_file(file: &File) -> RemoteFile {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_drive_has_gone_back_if_it_lacks_a_change_that_was_seen_or_uploaded() {
-        let timeline = |store: &str, version| Timeline { store: store.to_owned(), version };
-        let current = timeline("a", 16);
-        for (saved, rev, expected) in [
-            (Some(timeline("a", 16)), "000000000000010", false),
-            (Some(timeline("a", 15)), "", false),
-            (None, "00000000000000f", false),
-            (Some(timeline("a", 17)), "00000000000000f", true),
-            (Some(timeline("b", 15)), "00000000000000f", true),
-            (Some(timeline("a", 16)), "000000000000011", true),
-            (None, "000000000000011", true),
-        ] {
-            assert_eq!(has_gone_back(&current, saved.as_ref(), [rev].into_iter()), expected, "{saved:?} {rev}");
-        }
-    }
-
     #[tokio::test]
     async fn an_ignore_file_that_is_being_saved_still_counts() {
         let dir = tempfile::tempdir().unwrap();
@@ -250,6 +254,8 @@ mod tests {
             excluded: Excluded::default(),
             cursor: None,
             timeline: None,
+            is_in_later_pages: false,
+            has_gone_back: false,
         };
         save("secret");
         remote.read_ignore_file(dir.path()).await.unwrap();

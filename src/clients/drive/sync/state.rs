@@ -57,7 +57,7 @@ pub enum Change {
     Remove(String),
     Relocate { from: String, to: String, synced: Box<Synced> },
     PutChunks(String, Chunks),
-    SetTimeline(Timeline),
+    SetTimeline(Option<Timeline>),
 }
 
 impl State {
@@ -116,13 +116,13 @@ impl State {
 
     /// Returns the latest state of the drive that the sync has seen.
     pub fn timeline(&self) -> Result<Option<Timeline>> {
-        self.about("timeline")
+        Ok(self.about::<Option<Timeline>>("timeline")?.flatten())
     }
 
     /// Binds the database to the same folder in another drive, and replaces the synced entries, all at once.
     pub fn rebind(&self, pair: &Pair, address: &Address, entries: &Tree<Synced>) -> Result<()> {
         // The other drive counts its own versions.
-        let timeline = self.timeline()?.map(|timeline| Timeline { version: 0, ..timeline });
+        let timeline = self.timeline()?.map(|timeline| Timeline { version: 0, stamp: None, ..timeline });
         let write = self.database.begin_write()?;
         {
             let mut about = write.open_table(ABOUT)?;

@@ -100,6 +100,9 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     /// Settles counters and quota. Reserved bytes count as used.
     pub(crate) fn close(mut self, quota_bytes: Option<u64>) -> Decision<()> {
         self.note_moment(&self.before.clone())?;
+        if self.record.seq != self.before.seq {
+            self.note_stamp();
+        }
         let Self { bucket, space, record, before, bytes_beyond_quota, .. } = self;
         let quota_bytes = quota_bytes.map(|quota_bytes| quota_bytes.saturating_add(bytes_beyond_quota));
         if let Some(quota_bytes) = quota_bytes

@@ -10,12 +10,14 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::Outcome;
 use crate::tree::apply::draft::{LocatedEntry, TreeDraft};
-use crate::tree::{ChangeRecord, EntryKind, EntryRecord, FeedTrimRecord, FormerPlace, VacatedRecord, query};
+use crate::tree::{
+    ChangeRecord, EntryKind, EntryRecord, FeedTrimRecord, FormerPlace, StampRecord, VacatedRecord, query,
+};
 
 /// Limit of vacated places that one command forgets, and of the rows that it reads to find them.
 const TRIMMED_MAX: u32 = 10_000;
 
-/// Forgets vacated places that were left before a time. The rows of entries stay: each entry has only one.
+/// Forgets vacated places and stamps from before a time. The rows of entries stay: each entry has only one.
 pub(crate) fn trim(tree: &mut TreeDraft<'_, '_>, before_ms: u64, limit: u32) -> Decision<Outcome> {
     let limit = limit.min(TRIMMED_MAX) as usize;
     let is_incremental = tree.bucket.draft.level >= Level(3);
@@ -32,14 +34,32 @@ pub(crate) fn trim(tree: &mut TreeDraft<'_, '_>, before_ms: u64, limit: u32) -> 
         tree.bucket.draft.delete(tree.space.change(vacated.seq));
         tree.record.feed_floor = vacated.seq;
     }
+    let mut stamp_floor =
+        tree.bucket.draft.get::<FeedTrimRecord>(&tree.space.feed_trim())?.unwrap_or_default().stamp_floor;
+    let stamps = query::expired_stamps(tree.bucket.draft.view(), tree.space, before_ms, limit)?;
+    more |= !stamps.is_empty() && stamps.len() == limit;
+    for expired in stamps {
+        tree.bucket.draft.delete(tree.space.stamp(expired));
+        stamp_floor = expired;
+    }
     if is_incremental {
-        tree.bucket.draft.put(tree.space.feed_trim(), &FeedTrimRecord { seq });
+        tree.bucket.draft.put(tree.space.feed_trim(), &FeedTrimRecord { seq, stamp_floor });
     }
     tree.trim_moments(before_ms, limit)?;
     Ok(Outcome::Purged { more })
 }
 
 impl TreeDraft<'_, '_> {
+    /// Stamps the seq that the command has reached.
+    pub(super) fn note_stamp(&mut self) {
+        let draft = &mut *self.bucket.draft;
+        if draft.level >= Level(4) {
+            let random_bits = u128::from_be_bytes(draft.request.0) as u64;
+            let record = StampRecord { stamp: random_bits, time_ms: draft.time_ms };
+            draft.put(self.space.stamp(self.record.seq), &record);
+        }
+    }
+
     fn next_seq(&mut self) -> u64 {
         self.record.seq += 1;
         self.record.seq

@@ -1,5 +1,7 @@
 //! Scenarios that the random changes seldom reach: quotas, upload sessions that are out of step, write modes and ids.
 
+use onggi_types::format::Level;
+
 use crate::bucket::BucketSetting;
 use crate::id::LinkId;
 use crate::object::VersionOptions;
@@ -274,6 +276,35 @@ fn the_feed_forgets_places_that_were_left_long_ago() {
     let tree = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap();
     assert_eq!(tree.feed_floor, 4, "older cursors must start over");
     bed.check();
+}
+
+#[test]
+fn a_stamp_tells_a_state_from_another_history_until_it_expires() {
+    let put = |bed: &mut Bed, at| {
+        bed.put(at, WriteMode::Add, false, 1);
+        let seq = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq;
+        (seq, query::stamp(&bed.group.records, space(), seq).unwrap().unwrap())
+    };
+    let has_been_at = |bed: &Bed, (seq, stamp)| query::has_been_at(&bed.group.records, space(), seq, stamp).unwrap();
+    let mut bed = Bed::new();
+    bed.group.level = Level(3);
+    bed.put("early", WriteMode::Add, false, 1);
+    bed.group.level = Level(4);
+    let first = put(&mut bed, "a");
+    assert!(!has_been_at(&bed, (first.0 - 1, first.1)), "the change with this seq had no stamp");
+    let second = put(&mut bed, "folder/b");
+    assert!(has_been_at(&bed, first) && has_been_at(&bed, second));
+    assert!(!has_been_at(&bed, (first.0, second.1)), "another command has reached this seq");
+    assert!(!has_been_at(&bed, (second.0 - 1, second.1)), "no command has ended at this seq");
+    assert!(!has_been_at(&bed, (second.0 + 1, second.1)), "the tree has not got so far");
+
+    let before_ms = bed.group.time_ms + 1;
+    let third = put(&mut bed, "c");
+    assert_eq!(bed.change(TreeChange::TrimFeed { before_ms, limit: 1 }), Outcome::Purged { more: true });
+    assert_eq!(bed.change(TreeChange::TrimFeed { before_ms, limit: 1 }), Outcome::Purged { more: false });
+    assert_eq!(query::stamp(&bed.group.records, space(), first.0).unwrap(), None);
+    assert!(has_been_at(&bed, first), "nothing contradicts it");
+    assert!(!has_been_at(&bed, (second.0, third.1)), "a client may have seen this seq until the third change");
 }
 
 fn link(downloads_max: Option<u64>, expires_ms: Option<u64>, entry: EntryId) -> LinkRecord {
