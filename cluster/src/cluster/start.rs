@@ -352,6 +352,7 @@ impl StartingCluster {
             health: engine.disk().health().clone(),
             level: level.clone(),
             repair_rate: repair_rate.clone(),
+            read_ahead: Arc::default(),
         };
         let groups =
             GroupSet::open(group_options, if may_bootstrap { Opening::Bootstrap } else { Opening::Join }).await?;

@@ -6,6 +6,7 @@
 //! that vote has all of them, so the message is an append that this leader could have sent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -236,7 +237,7 @@ impl Group {
 
     /// Returns the first entries of the range, or none if the entry at `from` is not in the log.
     async fn entries_from(&self, from: u64, to: u64) -> Result<Vec<Entry>> {
-        let mut log = Log::new(self.id, self.log_store.clone(), self.gate.clone());
+        let mut log = Log::new(self.id, self.log_store.clone(), self.gate.clone(), Arc::default());
         let entries = log.limited_get_log_entries(from, to).await;
         let entries = entries.map_err(|error| self.internal("read the log", error))?;
         Ok(if entries.first().is_some_and(|entry| entry.log_id.index == from) { entries } else { Vec::new() })

@@ -30,6 +30,7 @@ use super::network::{Network, NetworkFactory};
 use super::options::RaftOptions;
 use super::placement_changes::{PlacementChanges, PlacementPart};
 use super::promise::VoteRestriction;
+use super::read_ahead::ReadAheadBudget;
 use super::snapshot::Snapshots;
 use super::snapshot_file::SnapshotFiles;
 use super::state_machine::StateMachine;
@@ -67,6 +68,7 @@ pub struct GroupOptions {
     pub config: Arc<Config>,
     pub raft: RaftOptions,
     pub network: Arc<Network>,
+    pub read_ahead: Arc<ReadAheadBudget>,
     pub level: FormatLevel,
     pub log_store: LogStore,
     pub metadata_store: MetadataStore,
@@ -153,7 +155,7 @@ impl Group {
         let state_machine_use = Arc::new(Semaphore::new(1));
         let state_machine = state_machine.held_by(state_machine_use.clone().try_acquire_owned().ok());
         let log_store = options.log_store;
-        let log = Log::new(id, log_store.clone(), gate.clone());
+        let log = Log::new(id, log_store.clone(), gate.clone(), options.read_ahead);
         let log_size = log.size.clone();
         let state_machine = state_machine.reading_from(log.clone());
         let heartbeat = options.raft.heartbeat;

@@ -22,6 +22,7 @@ use super::heartbeats::HeartbeatTimer;
 use super::network::Network;
 use super::options::RaftOptions;
 use super::promise::VoteRestriction;
+use super::read_ahead::ReadAheadBudget;
 use super::snapshot_file::SnapshotFiles;
 use super::snapshot_install;
 use crate::blocking;
@@ -51,6 +52,7 @@ pub struct GroupSetOptions {
     pub level: FormatLevel,
     /// Limits the rate of data that comes from other nodes for repair, including snapshots.
     pub repair_rate: Arc<RepairRate>,
+    pub read_ahead: Arc<ReadAheadBudget>,
 }
 
 /// How to open a group whose log is empty.
@@ -400,12 +402,15 @@ fn group_options(
     network: &Arc<Network>,
     keys: GroupKeys,
 ) -> GroupOptions {
+    // All requests need the system group, so it does not wait for the other groups to catch up.
+    let read_ahead = if keys.group() == GroupId::SYSTEM { Arc::default() } else { options.read_ahead.clone() };
     GroupOptions {
         node: options.node,
         keys,
         config: config.clone(),
         raft: options.raft.clone(),
         network: network.clone(),
+        read_ahead,
         level: options.level.clone(),
         log_store: options.log_store.clone(),
         metadata_store: options.metadata_store.clone(),

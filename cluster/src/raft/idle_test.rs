@@ -81,6 +81,7 @@ async fn start() -> BTreeMap<NodeId, Node> {
             health: engine.disk().health().clone(),
             level: FormatLevel::default(),
             repair_rate: Arc::new(RepairRate::fixed(64 << 20)),
+            read_ahead: Arc::default(),
         };
         let opening = if node == ANNA { Opening::Bootstrap } else { Opening::Join };
         let groups = GroupSet::open(options, opening).await.expect("opens");

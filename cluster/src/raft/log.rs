@@ -5,7 +5,6 @@
 //! Invariant: votes, entries, truncations and purges go through the single queue of the store, in the order in which
 //! openraft issued them.
 
-use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -26,7 +25,7 @@ use crate::raft::group::Group;
 use crate::raft::linearizable::ReadGate;
 use crate::raft::log_size::LogSize;
 use crate::raft::options::{Entry, LogId, Payload, RaftOptions, TypeConfig, Vote};
-use crate::raft::read_ahead::ReadAhead;
+use crate::raft::read_ahead::{ReadAhead, ReadAheadBudget, Reread};
 use crate::raft::snapshot::read_flushed;
 
 /// Entries are read in steps of this size, so that a long catch-up does not fill the memory.
@@ -46,8 +45,8 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn new(group: GroupId, store: LogStore, gate: Arc<ReadGate>) -> Self {
-        Self { group, store, gate, size: Arc::default(), read_ahead: Arc::default() }
+    pub fn new(group: GroupId, store: LogStore, gate: Arc<ReadGate>, budget: Arc<ReadAheadBudget>) -> Self {
+        Self { group, store, gate, size: Arc::default(), read_ahead: Arc::new(ReadAhead::new(budget)) }
     }
 
     /// Returns the first entries in the range, up to `bytes_max`, but at least one if there is any.
@@ -70,14 +69,17 @@ impl Log {
     }
 
     /// Reads a committed entry again. `step` keeps the entries after it for the next call.
-    pub(super) async fn reread(&self, log_id: LogId, step: &mut VecDeque<Entry>) -> io::Result<Entry> {
-        while let Some(entry) = step.pop_front() {
+    pub(super) async fn reread(&self, log_id: LogId, step: &mut Reread) -> io::Result<Entry> {
+        while let Some(entry) = step.entries.pop_front() {
             if entry.log_id == log_id {
                 return Ok(entry);
             }
         }
-        *step = self.read_step(log_id.index, u64::MAX, READ_STEP_BYTES_MAX).await?.into();
-        step.pop_front().filter(|entry| entry.log_id == log_id).ok_or_else(|| {
+        // Groups that waited for a permit while they held one could block each other.
+        step.permit = None;
+        step.permit = self.read_ahead.acquire_permit().await;
+        step.entries = self.read_step(log_id.index, u64::MAX, READ_STEP_BYTES_MAX).await?.into();
+        step.entries.pop_front().filter(|entry| entry.log_id == log_id).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("log of group {}: entry {log_id} is missing", self.group.0),

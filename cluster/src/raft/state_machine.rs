@@ -5,7 +5,6 @@
 //!
 //! Invariant: the applied position never changes without the records of its entry. Replies are sent after the write.
 
-use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
@@ -36,7 +35,7 @@ use crate::raft::linearizable::ReadGate;
 use crate::raft::log::Log;
 use crate::raft::options::{Applied, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::raft::placement_changes::PlacementChanges;
-use crate::raft::read_ahead::lacks_command;
+use crate::raft::read_ahead::{Reread, lacks_command};
 use crate::raft::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, Snapshots};
 use crate::store_view::StoreView;
 
@@ -158,7 +157,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        let mut reread = VecDeque::new();
+        let mut reread = Reread::default();
         while let Some((mut entry, responder)) = entries.try_next().await? {
             if let Some(log) = &self.log
                 && lacks_command(&entry)
@@ -167,9 +166,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             batch_bytes += command_bytes(&entry);
             batch.push((entry, responder));
-            if batch.len() >= BATCH_ENTRIES_MAX || batch_bytes >= BATCH_BYTES_MAX {
+            if batch.len() >= BATCH_ENTRIES_MAX || batch_bytes >= BATCH_BYTES_MAX || reread.is_used_up() {
                 self.apply_batch(std::mem::take(&mut batch)).await?;
                 batch_bytes = 0;
+                if reread.is_used_up() {
+                    reread = Reread::default();
+                }
             }
         }
         if !batch.is_empty() {

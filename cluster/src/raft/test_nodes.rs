@@ -147,6 +147,7 @@ impl Nodes {
             health: engine.disk().health().clone(),
             level: FormatLevel::default(),
             repair_rate: Arc::new(RepairRate::fixed(64 << 20)),
+            read_ahead: Arc::default(),
         };
         let opening = if node == ANNA { Opening::Bootstrap } else { Opening::Join };
         let groups = GroupSet::open(options, opening).await.expect("opens");
