@@ -29,6 +29,7 @@ mod snapshot_file;
 mod snapshot_install;
 mod snapshot_receive;
 mod snapshot_send;
+mod snapshot_stream;
 mod snapshot_tables;
 mod state_machine;
 mod stored_replica;

@@ -230,6 +230,11 @@ impl MetadataSnapshot {
         self.snapshot.stored_bytes(cf, from, to)
     }
 
+    /// Whether the store is on a hard disk.
+    pub fn is_rotational(&self) -> bool {
+        self.snapshot.is_rotational()
+    }
+
     /// Scans payloads in the order of their blob ids, past the block cache. `range` is a range of encoded ids.
     pub fn scan_inline(&self, range: &KeyRange) -> Scan<'_> {
         self.snapshot.scan_past_cache(ColumnFamily::InlinePayload, range)

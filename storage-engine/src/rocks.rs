@@ -99,6 +99,7 @@ struct RocksState {
     cache_share: Option<CacheShare>,
     poison: Poison,
     activity: Activity,
+    is_rotational: bool,
     /// Writes zeros ahead of the write-ahead log. `Some` only on a hard disk whose file system overwrites in place.
     zeros: Option<Mutex<WalZeros>>,
     /// Set if the database is read-only for lack of space.

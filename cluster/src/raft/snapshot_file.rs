@@ -7,7 +7,8 @@
 //! block  = kind u8 ‖ payload bytes u32 ‖ payload ‖ crc32 u32 of all before in this block
 //! header = version u8 ‖ group u32 ‖ applied record          records, payloads = (key, value) pairs, in key order
 //! short records (level 3) = (bytes shared with the block's previous key, rest of the key, value), in key order
-//! table (level 4, never sent) = is payloads u8 ‖ transfer u64 ‖ number u64 ‖ bytes u64 ‖ pairs u64: a file beside this one
+//! table bytes (level 4, only in a stream) = number of the table u64 ‖ its next bytes
+//! table (level 4) = is payloads u8 ‖ transfer u64 ‖ number u64 ‖ bytes u64 ‖ pairs u64: a file beside this one
 //! end    = number of pairs u64, with those in tables: without it the file is torn
 //! ```
 
@@ -26,13 +27,13 @@ use onggi_types::error::{Context, Error, Result};
 use onggi_types::format::{Decoder, Encoder, Level, Record};
 
 use super::format::AppliedRecord;
+use super::group_keys::StateKeys;
 use super::snapshot::GroupState;
 use crate::error;
 use crate::id::GroupId;
 use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::RangeRecord;
-use crate::metadata::view;
 
 const HEADER_VERSION: u8 = 1;
 pub const MAGIC: &[u8; 8] = b"ONGGISNP";
@@ -41,8 +42,6 @@ const BLOCK_HEAD_BYTES: usize = 5;
 const BLOCK_BYTES: usize = 1024 * 1024;
 /// Maximum length of a block. Its last pair may exceed `BLOCK_BYTES`, but no record or payload is nearly this large.
 const BLOCK_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// A state is streamed if it takes this many bytes on the disk. A smaller one would give the receiver tiny tables.
-const STREAM_BYTES_MIN: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockKind {
@@ -52,11 +51,13 @@ pub enum BlockKind {
     End = 4,
     PrefixCompressedRecords = 5,
     Table = 6,
+    TableBytes = 7,
 }
 
 /// A table file that holds pairs of a snapshot in place of its staging file (`snapshot_tables`).
 pub struct StagedTable {
     pub family: ColumnFamily,
+    /// Chosen by the receiver, and 0 in a stream.
     pub transfer: u64,
     pub number: u64,
     pub bytes: u64,
@@ -71,7 +72,7 @@ impl StagedTable {
         encoder.into_vec()
     }
 
-    fn decode(payload: &[u8]) -> Result<Self> {
+    pub fn decode(payload: &[u8]) -> Result<Self> {
         let mut decoder = Decoder::new(payload);
         let table = Self {
             family: if decoder.u8()? == 0 { ColumnFamily::Metadata } else { ColumnFamily::InlinePayload },
@@ -152,8 +153,8 @@ impl SnapshotFiles {
         Ok(self.list_with_prefix("group-")?.iter().filter_map(group_of).collect())
     }
 
-    pub(super) fn table_path(&self, group: GroupId, table: &StagedTable) -> PathBuf {
-        self.directory.join(format!("{}{}.sst", table_prefix(group, Some(table.transfer)), table.number))
+    pub(super) fn table_path(&self, group: GroupId, transfer: u64, number: u64) -> PathBuf {
+        self.directory.join(format!("{}{number}.sst", table_prefix(group, Some(transfer))))
     }
 
     /// Removes the staged tables of a group: those of one transfer, or all.
@@ -204,7 +205,9 @@ impl SnapshotFiles {
         loop {
             let (kind, payload) = blocks.next_block()?;
             match kind {
-                BlockKind::Header => return Err(Error::corrupt("read snapshot: a second header")),
+                BlockKind::Header | BlockKind::TableBytes => {
+                    return Err(Error::corrupt(format!("read snapshot: a block of kind {kind:?} is out of place")));
+                }
                 BlockKind::Records | BlockKind::PrefixCompressedRecords | BlockKind::Payloads => {
                     for_each_pair(kind, &payload, &mut |key, value| {
                         pairs += 1;
@@ -215,7 +218,7 @@ impl SnapshotFiles {
                 }
                 BlockKind::Table => {
                     let table = StagedTable::decode(&payload)?;
-                    let table_path = self.table_path(group, &table);
+                    let table_path = self.table_path(group, table.transfer, table.number);
                     let file = self.fs.open(&table_path, OpenMode::Read).context("open a table of a snapshot")?;
                     if file.bytes().context("open a table of a snapshot")? != table.bytes {
                         return Err(Error::corrupt(format!(
@@ -224,12 +227,15 @@ impl SnapshotFiles {
                         )));
                     }
                     pairs = pairs.saturating_add(table.pairs);
-                    tables.push((table.family, table_path));
+                    tables.push((table.number, table.family, table_path));
                 }
                 BlockKind::End if Decoder::new(&payload).u64()? == pairs => break,
                 BlockKind::End => return Err(Error::corrupt(format!("read snapshot: wrong end after {pairs} pairs"))),
             }
         }
+        // Tables that are ingested in the order of their keys can move to lower levels without being rewritten.
+        tables.sort_by_key(|(number, family, _)| (*family as usize, *number));
+        let tables = tables.into_iter().map(|(_, family, path)| (family, path)).collect();
         Ok(SnapshotFile { path: path.to_owned(), group, applied, range: range.transpose()?, tables })
     }
 }
@@ -340,33 +346,36 @@ pub struct SnapshotEncoder {
     /// What is left to read. Empty after the last piece.
     ranges: VecDeque<(BlockKind, KeyRange)>,
     pairs: u64,
-    stream_bytes: Option<u64>,
+    has_end: bool,
+}
+
+/// Returns the format level at which the state is written.
+pub fn format_level(state: &GroupState) -> Result<Level> {
+    let decisions = state.view.get(&GroupSpace(state.keys.group()).decisions())?;
+    Ok(decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default().level)
 }
 
 impl SnapshotEncoder {
     pub fn new(state: Arc<GroupState>) -> Result<Self> {
-        let decisions = state.view.get(&GroupSpace(state.keys.group()).decisions())?;
-        let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-        let records_kind =
-            if decisions.level >= Level(3) { BlockKind::PrefixCompressedRecords } else { BlockKind::Records };
         let keys = state.keys.state_keys(&state.view)?;
-        let stored_bytes = |family: ColumnFamily, ranges: &[view::KeyRange]| -> u64 {
-            ranges.iter().map(|range| state.view.stored_bytes(family, &range.from, &range.to)).sum()
-        };
-        let bytes = stored_bytes(ColumnFamily::Metadata, &keys.records)
-            + stored_bytes(ColumnFamily::InlinePayload, &keys.payloads);
-        let stream_bytes = (decisions.level >= Level(4) && bytes >= STREAM_BYTES_MIN).then_some(bytes);
+        Self::with_keys(state, keys)
+    }
+
+    /// Produces only the header and the records about the group itself.
+    pub fn stream_head(state: Arc<GroupState>) -> Result<Self> {
+        let keys = StateKeys { records: vec![GroupSpace(state.keys.group()).all()], payloads: Vec::new() };
+        Ok(Self { has_end: false, ..Self::with_keys(state, keys)? })
+    }
+
+    fn with_keys(state: Arc<GroupState>, keys: StateKeys) -> Result<Self> {
+        let records_kind =
+            if format_level(&state)? >= Level(3) { BlockKind::PrefixCompressedRecords } else { BlockKind::Records };
         let records = keys.records.into_iter().map(|range| (records_kind, range));
         let payloads = keys.payloads.into_iter().map(|range| (BlockKind::Payloads, range));
         let ranges = records.chain(payloads).map(|(kind, range)| (kind, KeyRange::new(range.from, range.to))).collect();
         let mut start = MAGIC.to_vec();
         push_block(&mut start, BlockKind::Header, &encode_header(&state));
-        Ok(Self { state, start, ranges, pairs: 0, stream_bytes })
-    }
-
-    /// Returns about how many bytes the state takes on a disk, if it is to be streamed.
-    pub fn stream_bytes(&self) -> Option<u64> {
-        self.stream_bytes
+        Ok(Self { state, start, ranges, pairs: 0, has_end: true })
     }
 
     /// Returns the number of pairs in the pieces so far.
@@ -412,11 +421,17 @@ impl SnapshotEncoder {
                 self.ranges.push_front((kind, KeyRange { from: last, to: range.to }));
             }
         }
-        if self.ranges.is_empty() {
-            push_block(&mut piece, BlockKind::End, &self.pairs.to_be_bytes());
+        if self.ranges.is_empty() && self.has_end {
+            piece.extend(end_block(self.pairs));
         }
-        Ok(Some(piece))
+        Ok(Some(piece).filter(|piece| !piece.is_empty()))
     }
+}
+
+pub fn end_block(pairs: u64) -> Vec<u8> {
+    let mut block = Vec::new();
+    push_block(&mut block, BlockKind::End, &pairs.to_be_bytes());
+    block
 }
 
 pub fn push_block(file: &mut Vec<u8>, kind: BlockKind, payload: &[u8]) {
@@ -454,6 +469,7 @@ fn block_kind(number: u8) -> Result<BlockKind> {
         4 => Ok(BlockKind::End),
         5 => Ok(BlockKind::PrefixCompressedRecords),
         6 => Ok(BlockKind::Table),
+        7 => Ok(BlockKind::TableBytes),
         other => Err(Error::corrupt(format!("read snapshot: block kind {other} is not known"))),
     }
 }

@@ -42,12 +42,12 @@ const BLOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 /// installed.
 const PACED_TIME_MAX: Duration = Duration::from_secs(3 * 60);
 
-/// How a snapshot is announced and staged. Its bytes are the same in both forms.
+/// How a snapshot is announced and staged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// The sender announces the exact size, and the bytes are staged as they are.
     File,
-    /// The sender announces an estimate of the size on the disk, and sends whole blocks, which are staged as tables.
+    /// The sender announces an estimate of the size on the disk, and sends whole blocks, most of which belong to tables.
     Stream,
 }
 

@@ -1,5 +1,5 @@
 //! Sends the state of a group to a follower that lacks purged log entries. This module orders the steps, limits their
-//! time, and repeats a step whose answer was lost. `snapshot_file` produces the bytes.
+//! time, and repeats a step whose answer was lost. `snapshot_file` and `snapshot_stream` produce the bytes.
 //!
 //! Invariant: nothing is written to this disk, so that a full disk can give its groups away.
 //!
@@ -8,7 +8,7 @@
 //! snapshot. While the follower is down, openraft tries again five times a second, but the first step fails and nothing
 //! is read.
 //!
-//! A large state is streamed: it is offered with an estimate of its size, and read only once.
+//! A large state is streamed: it is offered with an estimate of its size, read only once, and sent as tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use onggi_tasks::spawn_blocking;
 use onggi_types::format::Record;
 use openraft::errors::{StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::blocking;
 use crate::error::{Error, ErrorKind};
 use crate::id::GroupId;
 use crate::peer::{Method, Payload};
@@ -31,7 +33,8 @@ use crate::raft::message::{SnapshotBegin, SnapshotBegun, SnapshotBlock, Snapshot
 use crate::raft::network::{PeerGroup, decode, rpc_error};
 use crate::raft::options::{TypeConfig, Vote};
 use crate::raft::snapshot::{GroupState, SnapshotData};
-use crate::raft::snapshot_file::SnapshotEncoder;
+use crate::raft::snapshot_file::{SnapshotEncoder, end_block};
+use crate::raft::snapshot_stream::{SliceEncoder, SnapshotStream};
 
 /// Time limits of a step: for one call, and for all calls together.
 #[derive(Clone, Copy)]
@@ -94,44 +97,61 @@ pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Res
     target.network.snapshots_sent.fetch_add(1, Ordering::Relaxed);
     let started_at = Instant::now();
     let offered = measure_and_offer(target, vote, state.clone(), &pairs).await;
-    let transfer = match offered {
-        Ok(transfer) => transfer,
+    let (transfer, stream) = match offered {
+        Ok(offered) => offered,
         Err(error) => {
             drop((permit, state, pairs));
             sleep(READ_AGAIN_AFTER.max(started_at.elapsed())).await;
             return Err(error);
         }
     };
-    let file_bytes = send_blocks(target, transfer, state, &pairs).await?;
+    let mut blocks = BlockSender { target, transfer, sent_bytes: 0 };
+    match stream {
+        Some(stream) => blocks.send_stream(stream, &pairs).await?,
+        None => drop(blocks.send_rows(new_encoder(state.clone()).await?, &pairs).await?),
+    }
+    drop(state);
     drop(permit);
     let end = SnapshotEnd { group: target.group, transfer };
     let answer = call(target, Method::RAFT_SNAPSHOT_END, vec![end.to_bytes()], END).await?;
-    tracing::info!(group = target.group.0, peer = target.peer.0, bytes = file_bytes, "sent a snapshot");
+    tracing::info!(group = target.group.0, peer = target.peer.0, bytes = blocks.sent_bytes, "sent a snapshot");
     let VoteRecord(vote) = decode(&answer)?;
     Ok(SnapshotResponse::new(vote))
 }
 
-/// Offers the snapshot, and returns the number of its transfer. Unless it is streamed, it is read first to measure it.
-async fn measure_and_offer(target: &PeerGroup, vote: Vote, state: Arc<GroupState>, pairs: &AtomicU64) -> Result<u64> {
-    let (mut encoder, mut piece) = read_first(state).await?;
-    let stream_bytes = encoder.stream_bytes();
-    let method = if stream_bytes.is_some() { Method::RAFT_SNAPSHOT_STREAM } else { Method::RAFT_SNAPSHOT_BEGIN };
-    let mut file_bytes = stream_bytes.unwrap_or(0);
-    while stream_bytes.is_none()
-        && let Some(bytes) = piece.take()
-    {
-        file_bytes += bytes.len() as u64;
-        pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
-        (encoder, piece) = read_next(encoder).await?;
-    }
+/// Offers the snapshot, and returns the number of its transfer, with its stream if it is streamed. Otherwise it is read
+/// first to measure it.
+async fn measure_and_offer(
+    target: &PeerGroup,
+    vote: Vote,
+    state: Arc<GroupState>,
+    pairs: &AtomicU64,
+) -> Result<(u64, Option<SnapshotStream>)> {
+    let planned = state.clone();
+    let stream = read(move || SnapshotStream::plan(&planned)).await?;
+    let (method, file_bytes) = match &stream {
+        Some(stream) => (Method::RAFT_SNAPSHOT_STREAM, stream.stored_bytes),
+        None => (Method::RAFT_SNAPSHOT_BEGIN, measure(state, pairs).await?),
+    };
     let end = Instant::now() + RETRY_TIME_MAX;
     loop {
         match begin(target, method, vote, file_bytes).await {
-            Ok(transfer) => return Ok(transfer),
+            Ok(transfer) => return Ok((transfer, stream)),
             Err(error) if Instant::now() >= end => return Err(error),
             Err(_) => sleep(RETRY_PAUSE).await,
         }
     }
+}
+
+async fn measure(state: Arc<GroupState>, pairs: &AtomicU64) -> Result<u64> {
+    let (mut encoder, mut piece) = read_next(new_encoder(state).await?).await?;
+    let mut file_bytes = 0;
+    while let Some(bytes) = piece {
+        file_bytes += bytes.len() as u64;
+        pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
+        (encoder, piece) = read_next(encoder).await?;
+    }
+    Ok(file_bytes)
 }
 
 /// Offers a snapshot, and returns the number of the transfer. If `file_bytes` is 0, only asks whether a snapshot would
@@ -143,20 +163,54 @@ async fn begin(target: &PeerGroup, method: Method, vote: Vote, file_bytes: u64) 
     Ok(transfer)
 }
 
-/// Sends all blocks, reading each while the one before is in flight. Returns the number of bytes.
-async fn send_blocks(target: &PeerGroup, transfer: u64, state: Arc<GroupState>, pairs: &AtomicU64) -> Result<u64> {
-    let (mut encoder, mut piece) = read_first(state).await?;
-    let mut offset = 0;
-    while let Some(bytes) = piece {
-        let block = SnapshotBlock { group: target.group, transfer, offset, bytes: Bytes::from(bytes) };
-        offset += block.bytes.len() as u64;
-        pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
-        let sending = call(target, Method::RAFT_SNAPSHOT_BLOCK, block.to_payload(), BLOCK);
-        let (sent, next) = futures::future::join(sending, read_next(encoder)).await;
-        sent?;
-        (encoder, piece) = next?;
+struct BlockSender<'a> {
+    target: &'a PeerGroup,
+    transfer: u64,
+    sent_bytes: u64,
+}
+
+impl BlockSender<'_> {
+    /// Sends all pieces, reading each while the one before is in flight. Returns the number of their pairs.
+    async fn send_rows(&mut self, encoder: SnapshotEncoder, pairs: &AtomicU64) -> Result<u64> {
+        let (mut encoder, mut piece) = read_next(encoder).await?;
+        while let Some(bytes) = piece {
+            pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
+            let (sent, next) = futures::future::join(self.send(bytes), read_next(encoder)).await;
+            sent?;
+            (encoder, piece) = next?;
+        }
+        Ok(encoder.pairs())
     }
-    Ok(offset)
+
+    /// Sends the pieces of the slices as they get ready. Each slice builds one piece ahead.
+    async fn send_stream(&mut self, stream: SnapshotStream, pairs: &AtomicU64) -> Result<()> {
+        let mut sent_pairs = self.send_rows(stream.head, pairs).await?;
+        let build = |mut slice: SliceEncoder| {
+            read(move || {
+                let pairs_before = slice.pairs();
+                let piece = slice.next_piece()?;
+                Ok((slice.pairs() - pairs_before, piece, slice))
+            })
+        };
+        let mut building: FuturesUnordered<_> = stream.slices.into_iter().map(build).collect();
+        while let Some(built) = building.next().await {
+            let (new_pairs, piece, slice) = built?;
+            sent_pairs += new_pairs;
+            pairs.fetch_max(sent_pairs, Ordering::Relaxed);
+            if let Some(piece) = piece {
+                building.push(build(slice));
+                self.send(piece).await?;
+            }
+        }
+        self.send(end_block(sent_pairs)).await
+    }
+
+    async fn send(&mut self, piece: Vec<u8>) -> Result<()> {
+        let Self { target, transfer, sent_bytes: offset } = *self;
+        self.sent_bytes += piece.len() as u64;
+        let block = SnapshotBlock { group: target.group, transfer, offset, bytes: Bytes::from(piece) };
+        call(target, Method::RAFT_SNAPSHOT_BLOCK, block.to_payload(), BLOCK).await.map(drop)
+    }
 }
 
 /// Repeats a call whose answer was lost, because the transfer of a large group may well outlast a connection.
@@ -176,21 +230,25 @@ async fn call(target: &PeerGroup, method: Method, payload: Payload, limits: Limi
     }
 }
 
-/// An encoder, and the piece that it has made last.
-type Read = (SnapshotEncoder, Option<Vec<u8>>);
-
-async fn read_first(state: Arc<GroupState>) -> Result<Read> {
-    let read = blocking::run("read a snapshot", move || with_piece(SnapshotEncoder::new(state)?));
-    read.await.map_err(|error| unreadable(&error))
+async fn new_encoder(state: Arc<GroupState>) -> Result<SnapshotEncoder> {
+    read(move || SnapshotEncoder::new(state)).await
 }
 
-async fn read_next(encoder: SnapshotEncoder) -> Result<Read> {
-    blocking::run("read a snapshot", move || with_piece(encoder)).await.map_err(|error| unreadable(&error))
+/// Returns the encoder with its next piece.
+async fn read_next(mut encoder: SnapshotEncoder) -> Result<(SnapshotEncoder, Option<Vec<u8>>)> {
+    read(move || encoder.next_piece().map(|piece| (encoder, piece))).await
 }
 
-fn with_piece(mut encoder: SnapshotEncoder) -> crate::error::Result<Read> {
-    let piece = encoder.next_piece()?;
-    Ok((encoder, piece))
+/// Runs the work on a blocking thread. It begins at once, and not only when the future is polled.
+fn read<T: Send + 'static>(
+    work: impl FnOnce() -> onggi_types::error::Result<T> + Send + 'static,
+) -> impl Future<Output = Result<T>> {
+    let task = spawn_blocking(work);
+    async move {
+        let panicked = |panic| Error::caused_by(ErrorKind::Internal, "read a snapshot", panic);
+        let result = task.await.map_err(panicked).and_then(|result| Ok(result?));
+        result.map_err(|error| unreadable(&error))
+    }
 }
 
 fn unreadable(error: &Error) -> SendError {

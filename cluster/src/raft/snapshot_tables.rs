@@ -1,23 +1,23 @@
-//! Stages a streamed snapshot: turns its blocks into table files of the database while they arrive, so that the install
-//! only has to link them. The staging file gets the header, the records about the group itself, a block for each table,
-//! and the end. All functions block.
+//! Stages a streamed snapshot (`snapshot_stream`): writes its tables to files of their own, so that the install only has to
+//! link them. The staging file gets the header, the records about the group itself, a block for each table, and the end.
+//! All functions block.
 //!
 //! Invariant: the end is written only after all tables are durable, and a staging file without its end is never
 //! installed. After the end, no file changes.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::IoSlice;
 use std::sync::Arc;
 
 use onggi_storage_engine::env::{DiskFile, OpenMode};
-use onggi_storage_engine::rocks::{ColumnFamily, TableWriter};
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 
-use super::snapshot_file::{BlockKind, MAGIC, SnapshotFiles, StagedTable, for_each_pair, push_block, split_block};
-use crate::id::{BlobId, GroupId};
-use crate::metadata::key::GroupSpace;
+use super::snapshot_file::{BlockKind, MAGIC, SnapshotFiles, StagedTable, push_block, split_block};
+use crate::id::GroupId;
 
-/// A table is finished once it has this size, which is that of the tables that RocksDB writes itself.
-const TABLE_BYTES: u64 = 64 << 20;
+/// The most tables that may be incomplete at a time. Each has an open file.
+const OPEN_TABLES_MAX: usize = 16;
 
 pub struct TableStaging {
     files: SnapshotFiles,
@@ -27,10 +27,15 @@ pub struct TableStaging {
     file: Arc<dyn DiskFile>,
     file_bytes: u64,
     received_bytes: u64,
-    open_table: Option<(StagedTable, TableWriter)>,
-    finished_tables: u64,
-    finished_bytes: u64,
+    /// The incomplete tables, by their numbers.
+    open_tables: BTreeMap<u64, OpenTable>,
+    table_bytes: u64,
     state: State,
+}
+
+struct OpenTable {
+    file: Arc<dyn DiskFile>,
+    bytes: u64,
 }
 
 enum State {
@@ -49,14 +54,13 @@ impl TableStaging {
             file,
             file_bytes: 0,
             received_bytes: 0,
-            open_table: None,
-            finished_tables: 0,
-            finished_bytes: 0,
+            open_tables: BTreeMap::new(),
+            table_bytes: 0,
             state: State::Receiving,
         }
     }
 
-    /// Stages a piece of `SnapshotEncoder`, unless it was staged before. An error removes the tables, and
+    /// Stages a piece of `SnapshotStream`, unless it was staged before. An error removes the tables, and
     /// `staged_bytes` returns it from then on.
     pub fn push(&mut self, offset: u64, piece: &[u8]) {
         if offset < self.received_bytes || !matches!(self.state, State::Receiving) {
@@ -77,7 +81,7 @@ impl TableStaging {
 
     fn fail(&mut self, error: Error) {
         self.state = State::Failed(error);
-        self.open_table = None;
+        self.open_tables.clear();
         // The first error is reported.
         let _ = self.files.remove_tables(self.group, Some(self.id));
     }
@@ -87,8 +91,7 @@ impl TableStaging {
         if let State::Failed(error) = &self.state {
             return Err(error.clone());
         }
-        let open_bytes = self.open_table.as_ref().map_or(0, |(_, writer)| writer.bytes());
-        Ok(self.file_bytes + self.finished_bytes + open_bytes)
+        Ok(self.file_bytes + self.table_bytes)
     }
 
     fn stage_piece(&mut self, offset: u64, mut piece: &[u8]) -> Result<()> {
@@ -112,13 +115,15 @@ impl TableStaging {
 
     fn stage_block(&mut self, kind: BlockKind, payload: &[u8]) -> Result<()> {
         match kind {
-            BlockKind::Header => self.append_block(kind, payload),
-            BlockKind::Records | BlockKind::PrefixCompressedRecords | BlockKind::Payloads => {
-                self.stage_pairs(kind, payload)
+            BlockKind::Header | BlockKind::Records | BlockKind::PrefixCompressedRecords | BlockKind::Payloads => {
+                self.append_block(kind, payload)
             }
-            BlockKind::Table => Err(Error::corrupt("receive snapshot: it names a table of its sender")),
+            BlockKind::TableBytes => self.write_table(payload),
+            BlockKind::Table => self.finish_table(StagedTable::decode(payload)?),
+            BlockKind::End if !self.open_tables.is_empty() => {
+                Err(Error::corrupt("receive snapshot: it ends within a table"))
+            }
             BlockKind::End => {
-                self.finish_table()?;
                 self.files.fs.sync_directory(&self.files.directory).context("sync snapshot directory")?;
                 self.state = State::Complete;
                 self.append_block(kind, payload)
@@ -126,55 +131,35 @@ impl TableStaging {
         }
     }
 
-    /// Adds the pairs of a block to the open table. The few records about the group itself stay in the staging file,
-    /// because their keys are far from the others, and the install needs the range before it ingests anything. A block
-    /// has only such records or none of them.
-    fn stage_pairs(&mut self, kind: BlockKind, payload: &[u8]) -> Result<()> {
-        let family = if kind == BlockKind::Payloads { ColumnFamily::InlinePayload } else { ColumnFamily::Metadata };
-        let own = GroupSpace(self.group).all();
-        let is_own =
-            |key: &[u8]| family == ColumnFamily::Metadata && key >= own.from.as_slice() && key < own.to.as_slice();
-        let mut is_own_block: Option<bool> = None;
-        let mut staged: Result<()> = Ok(());
-        for_each_pair(kind, payload, &mut |key, value| {
-            if staged.is_ok() && !*is_own_block.get_or_insert_with(|| is_own(key)) {
-                staged = self.put(family, key, value);
+    fn write_table(&mut self, payload: &[u8]) -> Result<()> {
+        let (number, bytes) =
+            payload.split_first_chunk().ok_or_else(|| Error::corrupt("receive snapshot: a table has no number"))?;
+        let number = u64::from_be_bytes(*number);
+        let has_room = self.open_tables.len() < OPEN_TABLES_MAX;
+        let table = match self.open_tables.entry(number) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) if has_room => {
+                let path = self.files.table_path(self.group, self.id, number);
+                let file = self.files.fs.open(&path, OpenMode::CreateNew).context("create a table of a snapshot")?;
+                file.cache_writes();
+                new.insert(OpenTable { file, bytes: 0 })
             }
-        })?;
-        staged?;
-        if is_own_block == Some(true) {
-            return self.append_block(kind, payload);
-        }
-        if self.open_table.as_ref().is_some_and(|(_, writer)| writer.bytes() >= TABLE_BYTES) {
-            self.finish_table()?;
-        }
-        Ok(())
+            Entry::Vacant(_) => return Err(Error::corrupt("receive snapshot: too many tables are incomplete")),
+        };
+        let written = table.bytes..table.bytes + bytes.len() as u64;
+        table.file.write_at(&[IoSlice::new(bytes)], written.start).context("write a table of a snapshot")?;
+        table.bytes = written.end;
+        self.table_bytes += bytes.len() as u64;
+        // One large sync at the end of the table would delay the small ones of the Raft log.
+        table.file.write_back(written).context("write a table of a snapshot")
     }
 
-    fn put(&mut self, family: ColumnFamily, key: &[u8], value: &[u8]) -> Result<()> {
-        if family == ColumnFamily::InlinePayload && key.len() != BlobId::BYTES {
-            return Err(Error::corrupt("receive snapshot: a payload has no valid blob id"));
-        }
-        if let Some((table, writer)) = &mut self.open_table
-            && table.family == family
-        {
-            table.pairs += 1;
-            return writer.put(key, value);
-        }
-        self.finish_table()?;
-        let table = StagedTable { family, transfer: self.id, number: self.finished_tables, bytes: 0, pairs: 1 };
-        let mut writer = TableWriter::create(family, &self.files.table_path(self.group, &table))?;
-        writer.put(key, value)?;
-        self.open_table = Some((table, writer));
-        Ok(())
-    }
-
-    fn finish_table(&mut self) -> Result<()> {
-        let Some((mut table, writer)) = self.open_table.take() else { return Ok(()) };
-        table.bytes = writer.finish()?;
-        self.finished_tables += 1;
-        self.finished_bytes += table.bytes;
-        self.append_block(BlockKind::Table, &table.encode())
+    fn finish_table(&mut self, table: StagedTable) -> Result<()> {
+        let open = self.open_tables.remove(&table.number).filter(|open| open.bytes == table.bytes);
+        let open =
+            open.ok_or_else(|| Error::corrupt(format!("receive snapshot: table {} is incomplete", table.number)))?;
+        open.file.sync_data().context("sync a table of a snapshot")?;
+        self.append_block(BlockKind::Table, &StagedTable { transfer: self.id, ..table }.encode())
     }
 
     fn append_block(&mut self, kind: BlockKind, payload: &[u8]) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Tests of streamed snapshots, which the receiver stages as tables. They need real disks.
+//! Tests of streamed snapshots, whose rows travel as tables. They need real disks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,10 @@ use super::format::AppliedRecord;
 use super::group_keys::{GroupKeys, OwnersRange};
 use super::options::{LeaderId, Vote};
 use super::snapshot::GroupState;
-use super::snapshot_file::{SnapshotEncoder, SnapshotFiles};
+use super::snapshot_file::{SnapshotEncoder, SnapshotFiles, end_block};
 use super::snapshot_install;
 use super::snapshot_receive::{DISCARD_AFTER, Form, SnapshotReceiver};
+use super::snapshot_stream::{SLICES_MAX, SliceEncoder, SnapshotStream};
 use super::snapshot_tables::TableStaging;
 use super::test_nodes::{ANNA, BERTA, Nodes, records};
 use crate::data::RepairRate;
@@ -42,9 +43,20 @@ fn group_keys() -> Arc<GroupKeys> {
     Arc::new(GroupKeys::for_owner_group(GROUP, &PartitionMap::even(1)))
 }
 
-fn encoder(engine: &StorageEngine, keys: Arc<GroupKeys>) -> SnapshotEncoder {
-    let state = GroupState { keys, view: engine.metadata_store().snapshot(), applied: AppliedRecord::default() };
-    SnapshotEncoder::new(Arc::new(state)).expect("reads")
+fn state(engine: &StorageEngine, keys: Arc<GroupKeys>) -> Arc<GroupState> {
+    Arc::new(GroupState { keys, view: engine.metadata_store().snapshot(), applied: AppliedRecord::default() })
+}
+
+/// Returns the pieces of a stream. The slices take turns.
+fn pieces_of(SnapshotStream { mut head, mut slices, .. }: SnapshotStream) -> Vec<Vec<u8>> {
+    let mut pieces: Vec<Vec<u8>> = std::iter::from_fn(|| head.next_piece().expect("reads")).collect();
+    while let round = slices.iter_mut().filter_map(|slice| slice.next_piece().expect("reads")).collect::<Vec<_>>()
+        && !round.is_empty()
+    {
+        pieces.extend(round);
+    }
+    pieces.push(end_block(head.pairs() + slices.iter().map(SliceEncoder::pairs).sum::<u64>()));
+    pieces
 }
 
 /// Returns a value of 64 KiB that cannot be compressed.
@@ -52,7 +64,8 @@ fn random_value() -> Vec<u8> {
     (0..64 << 10).map(|_| rand::random()).collect()
 }
 
-/// Writes a state with records and a payload, and returns the pieces of its snapshot.
+/// Writes a state with records and a payload, and returns the pieces of its stream. The first piece has the head and the
+/// first bytes of a table.
 fn fill(engine: &StorageEngine) -> Vec<Vec<u8>> {
     put(engine, &group_keys().applied(), &AppliedRecord::default().to_bytes());
     let value = random_value();
@@ -62,8 +75,10 @@ fn fill(engine: &StorageEngine) -> Vec<Vec<u8>> {
     let mut batch = engine.metadata_store().batch();
     batch.put_inline(BlobId::new(OWNER, 1, 2), &[9; 4096]);
     engine.metadata_store().apply(batch).expect("writes");
-    let mut encoder = encoder(engine, group_keys());
-    std::iter::from_fn(|| encoder.next_piece().expect("reads")).collect()
+    let mut pieces = pieces_of(SnapshotStream::new(&state(engine, group_keys()), 1).expect("reads"));
+    let table_bytes = pieces.remove(1);
+    pieces[0].extend(table_bytes);
+    pieces
 }
 
 fn begin(files: &SnapshotFiles) -> TableStaging {
@@ -112,6 +127,68 @@ async fn an_install_of_tables_is_completed_after_a_crash_behind_any_table() {
         let payload = target.metadata_store().inline_payload(BlobId::new(OWNER, 1, 2)).await.expect("reads");
         assert_eq!(payload.expect("is there"), vec![9_u8; 4096]);
         assert_eq!(count_files(&files), 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slices_share_the_rows_evenly_and_bring_each_once() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let source = directories[0].open().await;
+    let store = source.metadata_store();
+    put(&source, &group_keys().applied(), &AppliedRecord::default().to_bytes());
+    let value = random_value();
+    let record_key = |number: u64| OwnerSpace(OWNER).bucket_name(&format!("a long common prefix {number}"));
+    let blob = |number: u64| BlobId::new(OWNER, 1_790_000_000_000 + number, number);
+    let mut batch = store.batch();
+    (0..1100).for_each(|number| batch.put(&record_key(number), &value));
+    (0..10_000).for_each(|number| batch.put_inline(blob(number), &value[number as usize..][..4096]));
+    // This row is larger than a piece.
+    batch.put(&record_key(5000), &std::iter::repeat_with(random_value).take(80).flatten().collect::<Vec<u8>>());
+    store.apply(batch).expect("writes");
+    store.flush().await.expect("flushes");
+    let mut batch = store.batch();
+    batch.delete(&record_key(7));
+    batch.delete_inline(blob(7));
+    store.apply(batch).expect("writes");
+
+    let state = state(&source, group_keys());
+    let mut counted = SnapshotStream::new(&state, SLICES_MAX).expect("reads").slices;
+    for slice in &mut counted {
+        while slice.next_piece().expect("reads").is_some() {}
+    }
+    let pairs: Vec<u64> = counted.iter().map(SliceEncoder::pairs).collect();
+    let (with_payloads, without) = pairs.split_at(2);
+    assert!(with_payloads.iter().all(|pairs| (4_000..6_500).contains(pairs)), "{pairs:?}");
+    assert!(without.iter().all(|pairs| (150..400).contains(pairs)), "{pairs:?}");
+
+    let pieces = pieces_of(SnapshotStream::new(&state, SLICES_MAX).expect("reads"));
+    assert!(pieces.iter().all(|piece| piece.len() < 3 << 20));
+    let target = directories[1].open().await;
+    let files = SnapshotFiles::from_engine(&target);
+    stage_and_begin_install(&files, &pieces);
+    snapshot_install::resume(target.metadata_store(), &group_keys(), &files).await.expect("installs");
+    assert!(records(&source, &group_keys()) == records(&target, &group_keys()));
+    for number in 0..10_000 {
+        let payload = target.metadata_store().inline_payload(blob(number)).await.expect("reads");
+        assert!(payload.as_deref() == (number != 7).then(|| &value[number as usize..][..4096]), "payload {number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_lacks_any_piece_is_not_installed() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let pieces = fill(&directories[0].open().await);
+    let target = directories[1].open().await;
+    let files = SnapshotFiles::from_engine(&target);
+    for missing in 0..pieces.len() {
+        let mut staging = begin(&files);
+        let mut offset = 0;
+        for (_, piece) in pieces.iter().enumerate().filter(|(position, _)| *position != missing) {
+            staging.push(offset, piece);
+            offset += piece.len() as u64;
+        }
+        assert!(files.open(&files.staging_path(GROUP)).is_err(), "without piece {missing}");
+        files.remove_all(GROUP).expect("removes");
     }
 }
 
@@ -231,7 +308,7 @@ async fn two_installs_do_not_count_on_the_same_free_space() {
         let all = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
         let keys = GroupKeys::new(group, OwnersRange { initial: Some(all), mapped: Some(all), floor: 0 });
         put(&engine, &keys.applied(), &AppliedRecord::default().to_bytes());
-        let mut encoder = encoder(&engine, Arc::new(keys));
+        let mut encoder = SnapshotEncoder::new(state(&engine, Arc::new(keys))).expect("reads");
         let file: Vec<u8> = std::iter::from_fn(|| encoder.next_piece().expect("reads")).flatten().collect();
         let transfer = receiver.begin(ANNA, group, vote, Form::File, file.len() as u64).await.expect("begins");
         receiver.block(ANNA, group, transfer, 0, file.into()).await.expect("is taken");
@@ -283,7 +360,7 @@ async fn a_large_group_is_streamed_to_a_new_replica_from_level_4_on() {
     for level in [Level(3), Level(4)] {
         decisions.level = level;
         put(source, &decisions_key, &decisions.to_bytes_at(level));
-        assert_eq!(encoder(source, keys.clone()).stream_bytes().is_some(), level == Level(4));
+        assert_eq!(SnapshotStream::plan(&state(source, keys.clone())).expect("reads").is_some(), level == Level(4));
     }
 
     let leader = nodes.system(ANNA);

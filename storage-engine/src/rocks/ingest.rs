@@ -1,15 +1,18 @@
-//! Ingestion: writes sorted keys to a table file outside the database, and adds that file to the database as it is. The
+//! Ingestion: builds a table file from sorted keys outside the database, and adds such a file to a database as it is. The
 //! keys pass through no memtable. All functions block.
 //!
 //! Invariant: ingesting a table neither changes nor removes its file, so the caller can repeat it after a crash.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use onggi_types::error::{Error, ErrorKind, Result};
+use onggi_types::error::{Context, Error, ErrorKind, Result};
 use rocksdb::{Options, SstFileWriter};
+use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 
 use super::overlay::Change;
 use super::record_cache::CACHED;
@@ -18,37 +21,57 @@ use super::{ColumnFamily, Rocks, RocksOptions, fault};
 /// How often a table waits for compactions, for a quarter of a second each time. It then is ingested anyway.
 const WAITS_MAX: usize = 240;
 
-/// A writer borrows its options. The format of a table depends on no setting, so all disks share these.
+/// A writer borrows its options. The format of a table depends on no setting, so all disks share these. Other machines
+/// ingest these tables, so their format and compression may only change with the format level.
 static TABLE_OPTIONS: LazyLock<[Options; ColumnFamily::ALL.len()]> = LazyLock::new(|| {
     let options = RocksOptions::default();
     ColumnFamily::ALL.map(|cf| options.for_table_writer(cf))
 });
 
-/// Writes a table file, always on the real file system.
-pub struct TableWriter(SstFileWriter<'static>);
+/// Builds a table file in memory, so it needs no space on a disk. Only the bytes that were not taken yet use memory.
+pub struct TableWriter {
+    writer: SstFileWriter<'static>,
+    /// RocksDB only appends to this file.
+    file: File,
+    taken_bytes: u64,
+}
 
 impl TableWriter {
-    pub fn create(cf: ColumnFamily, path: &Path) -> Result<Self> {
+    /// Fails if `/proc` is not mounted, through which RocksDB opens the file.
+    pub fn create(cf: ColumnFamily) -> Result<Self> {
+        let file = memfd_create("table", MemfdFlags::CLOEXEC).map_err(io::Error::from).context("create a table")?;
         let options: &'static Options = &TABLE_OPTIONS[cf as usize];
         let writer = SstFileWriter::create(options);
-        writer.open(path).map_err(|error| fault("create a table", error))?;
-        Ok(Self(writer))
+        writer.open(format!("/proc/self/fd/{}", file.as_raw_fd())).map_err(|error| fault("create a table", error))?;
+        Ok(Self { writer, file: file.into(), taken_bytes: 0 })
     }
 
     /// Fails unless `key` is greater than all keys before it.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.0.put(key, value).map_err(|error| fault("write a table", error))
+        self.writer.put(key, value).map_err(|error| fault("write a table", error))
     }
 
-    /// Returns the size of the file so far.
+    /// Returns the size of the table so far. RocksDB buffers up to 1 MiB of it, which cannot be taken yet.
     pub fn bytes(&self) -> u64 {
-        self.0.file_size()
+        self.writer.file_size()
     }
 
-    /// Completes and syncs the file, and returns its size. Fails if it has no key.
-    pub fn finish(mut self) -> Result<u64> {
-        self.0.finish().map_err(|error| fault("finish a table", error))?;
-        Ok(self.0.file_size())
+    /// Completes the table, so that all its bytes can be taken. Fails if it has no key.
+    pub fn finish(&mut self) -> Result<()> {
+        self.writer.finish().map_err(|error| fault("finish a table", error))
+    }
+
+    /// Removes and returns the next bytes of the table, which may be none.
+    pub fn take(&mut self, bytes_max: u64) -> Result<Vec<u8>> {
+        let written_bytes = self.file.metadata().context("read a table")?.len();
+        let mut bytes = vec![0; bytes_max.min(written_bytes - self.taken_bytes) as usize];
+        if !bytes.is_empty() {
+            self.file.read_exact_at(&mut bytes, self.taken_bytes).context("read a table")?;
+            self.taken_bytes += bytes.len() as u64;
+            // Some sandboxes cannot punch holes. The memory is then freed with the table.
+            let _ = fallocate(&self.file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, self.taken_bytes);
+        }
+        Ok(bytes)
     }
 }
 
@@ -107,6 +130,8 @@ impl Rocks {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
+
     use onggi_types::error::ErrorKind;
 
     use super::TableWriter;
@@ -119,11 +144,12 @@ mod tests {
     fn a_table_is_durable_hidden_from_older_snapshots_and_can_be_ingested_again() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("staged.sst");
-        let mut table = TableWriter::create(RECORDS, &path).unwrap();
+        let mut table = TableWriter::create(RECORDS).unwrap();
         table.put(b"key", b"value").unwrap();
-        let bytes = table.finish().unwrap();
-        let staged = std::fs::read(&path).unwrap();
-        assert_eq!(staged.len() as u64, bytes);
+        table.finish().unwrap();
+        let staged = [table.take(100).unwrap(), table.take(u64::MAX).unwrap()].concat();
+        assert_eq!(staged.len() as u64, table.bytes());
+        std::fs::write(&path, &staged).unwrap();
 
         let open =
             || Rocks::open(&directory.path().join("rocks"), &RocksOptions::default(), Poison::default()).unwrap();
@@ -161,9 +187,20 @@ mod tests {
     }
 
     #[test]
+    fn the_bytes_that_were_taken_use_no_memory() {
+        let mut table = TableWriter::create(RECORDS).unwrap();
+        let value: Vec<u8> = (0..64 << 10).map(|_| rand::random()).collect();
+        for number in 0_u32..256 {
+            table.put(&number.to_be_bytes(), &value).unwrap();
+            table.take(u64::MAX).unwrap();
+        }
+        assert!(table.taken_bytes > 14 << 20, "{}", table.taken_bytes);
+        assert!(table.file.metadata().unwrap().blocks() * 512 <= 4 << 20);
+    }
+
+    #[test]
     fn a_table_refuses_keys_out_of_order() {
-        let directory = tempfile::tempdir().unwrap();
-        let mut table = TableWriter::create(RECORDS, &directory.path().join("staged.sst")).unwrap();
+        let mut table = TableWriter::create(RECORDS).unwrap();
         table.put(b"b", b"").unwrap();
         table.put(b"a", b"").unwrap_err();
     }

@@ -94,6 +94,7 @@ impl Rocks {
             cache_share: Some(CacheShare::new(&options.block_cache)),
             poison,
             activity: Activity::default(),
+            is_rotational: options.is_rotational,
             zeros: wants_zeros.then(|| Mutex::new(WalZeros::new(path))),
             has_journal: degraded.is_some() || allocate_journal().is_some(),
             degraded,

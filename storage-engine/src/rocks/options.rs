@@ -159,6 +159,7 @@ fn table(cache: &Cache) -> BlockBasedOptions {
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_pin_top_level_index_and_filter(true);
+    // Snapshots bring tables to machines of earlier releases, which must know this version and the compression.
     table.set_format_version(6);
     table
 }

@@ -51,6 +51,7 @@ impl Rocks {
                 cache_share: None,
                 poison,
                 activity,
+                is_rotational: false,
                 zeros: None,
                 degraded: None,
                 has_journal: false,

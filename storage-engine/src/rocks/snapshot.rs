@@ -72,6 +72,10 @@ impl Snapshot {
         self.rocks.stored_bytes(cf, from, to)
     }
 
+    pub fn is_rotational(&self) -> bool {
+        self.rocks.inner.is_rotational
+    }
+
     fn tier(&self) -> ReadTier {
         if self.in_memory { ReadTier::BlockCache } else { ReadTier::All }
     }
