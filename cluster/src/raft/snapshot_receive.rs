@@ -226,6 +226,7 @@ impl SnapshotReceiver {
     /// a block of a stream cannot be staged, the next block or the end fails.
     pub async fn block(&self, from: NodeId, group: GroupId, transfer: u64, offset: u64, block: Bytes) -> Result<()> {
         let bytes = block.len() as u64;
+        let arrived_at = Instant::now();
         let Receiving { file, tables, bytes: announced_bytes, started_at, last_block_at, .. } = {
             let mut slots = self.slots.lock();
             let receiving = slots.transfer(from, group, transfer)?;
@@ -235,9 +236,10 @@ impl SnapshotReceiver {
                 let context = format!("snapshot of group {}: unexpected block from {offset} to {end}", group.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             }
+            let before = receiving.clone();
             receiving.next_offset = end;
-            receiving.last_block_at = Instant::now();
-            receiving.clone()
+            receiving.last_block_at = arrived_at;
+            before
         };
         let written = if let Some(tables) = tables {
             stage_in_background(tables, offset, block).await
@@ -258,7 +260,9 @@ impl SnapshotReceiver {
             }
         };
         let fraction = (staged_bytes as f64 / announced_bytes as f64).min(1.0);
-        self.rate.throttle_until(bytes, may_wait_until(started_at, fraction, last_block_at)).await;
+        // Blocks come one at a time, so the rate would stay below its limit if their time on the way did not count.
+        let since = if offset == 0 { arrived_at } else { last_block_at };
+        self.rate.throttle_until(bytes, since, may_wait_until(started_at, fraction, arrived_at)).await;
         Ok(())
     }
 
@@ -489,6 +493,32 @@ mod tests {
         assert!(started_at.elapsed() > Duration::from_millis(480), "{:?}", started_at.elapsed());
     }
 
+    async fn simulated_files() -> (StorageEngine, SnapshotFiles) {
+        let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+        let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
+        let options = EngineOptions::new("/drive".into());
+        let engine =
+            StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+        let files = SnapshotFiles::from_engine(&engine);
+        (engine, files)
+    }
+
+    #[test]
+    fn a_snapshot_reaches_the_repair_rate_although_its_blocks_take_time_on_the_way() {
+        simulate(1, async || {
+            let (_engine, files) = simulated_files().await;
+            let receiver = Arc::new(SnapshotReceiver::new(files, Arc::new(RepairRate::fixed(1000))));
+            let transfer = receiver.begin(NodeId(2), GroupId(3), VOTE, Form::File, 10_000).await.expect("begins");
+            let started_at = Instant::now();
+            for number in 0..10 {
+                let block = Bytes::from(vec![7; 1000]);
+                receiver.block(NodeId(2), GroupId(3), transfer, number * 1000, block).await.expect("is taken");
+                sleep(Duration::from_millis(600)).await;
+            }
+            assert_eq!(started_at.elapsed().as_secs(), 10);
+        });
+    }
+
     #[test]
     fn the_rate_does_not_hold_up_a_snapshot_for_longer_than_the_log_waits() {
         let started_at = Instant::now();
@@ -509,12 +539,7 @@ mod tests {
     #[test]
     fn an_idle_transfer_frees_its_space_and_a_slow_one_continues() {
         simulate(1, async || {
-            let fs = SimulatedDisk::new(1 << 40, Fuse::never());
-            let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
-            let options = EngineOptions::new("/drive".into());
-            let engine =
-                StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
-            let files = SnapshotFiles::from_engine(&engine);
+            let (_engine, files) = simulated_files().await;
             let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::fixed(1 << 40))));
             let group = GroupId(3);
             let begin = || receiver.begin(NodeId(2), group, VOTE, Form::File, 1000);

@@ -47,10 +47,10 @@ impl RepairRate {
         sleep_until(free_at).await;
     }
 
-    /// Like `throttle`, for data that must not wait beyond `latest`. Other data does not make up for the time that was
-    /// skipped.
-    pub async fn throttle_until(&self, bytes: u64, latest: Instant) {
-        let free_at = self.limit().charge_until(bytes, Instant::now(), latest);
+    /// Like `throttle`, for data that has been on its way since `since`, and must not wait beyond `latest`. Other data does
+    /// not make up for the time that was skipped.
+    pub async fn throttle_until(&self, bytes: u64, since: Instant, latest: Instant) {
+        let free_at = self.limit().charge_until(bytes, since, latest);
         sleep_until(free_at).await;
     }
 
