@@ -21,7 +21,11 @@ pub async fn continues(client: &DriveClient, earlier: &Timeline, current: Option
     if is_behind(current, earlier) {
         return Ok(false);
     }
-    let Some(stamp) = earlier.stamp.as_ref().filter(|_| current.process != earlier.process) else { return Ok(true) };
+    // No change is lost while the server keeps running.
+    if current.process == earlier.process {
+        return Ok(true);
+    }
+    let Some(stamp) = &earlier.stamp else { return Ok(true) };
     let argument = json!({ "version": earlier.version, "stamp": stamp });
     Ok(client.call::<Checked>("/files/check_timeline", &argument).await?.continues)
 }
