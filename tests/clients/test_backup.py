@@ -162,6 +162,8 @@ def test_everything_comes_back_on_six_disks_after_breaks(tmp_path):
         # The counts of names came along: a copy outlives its source, and the bytes go with the last one.
         for key, has_names_left in [("kms/500000", True), ("copy of kms/500000", False)]:
             s3.delete_object(Bucket="jars", Key=key, VersionId=s3.head_object(Bucket="jars", Key=key)["VersionId"])
+            if divided_buckets.IS_ON and not has_names_left:
+                wait_until("the range has returned its loan", lambda: admin(new, "status")["sweep"]["waiting"] > 0)
             assert (admin(new, "status")["sweep"]["waiting"] == 0) == has_names_left
 
 
