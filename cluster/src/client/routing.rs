@@ -76,9 +76,8 @@ impl Routing {
             return self.system.holder().filter(|holder| holder.is_up_to_date());
         }
         let replica = self.local_group(group).ok()?;
-        let is_behind =
-            replica.is_stalled() || replica.is_catching_up() || replica.is_leaving() || replica.is_overdue();
-        (!is_behind).then_some(replica)
+        let is_behind = replica.is_stalled() || replica.is_catching_up() || replica.is_overdue();
+        (!is_behind && !replica.is_joining() && !replica.is_leaving()).then_some(replica)
     }
 
     /// Returns the leader of the group if it is known, and otherwise one of its voters, a different one for each

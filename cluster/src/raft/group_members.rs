@@ -87,6 +87,14 @@ impl Group {
         self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader && (is_behind || self.gate.is_installing())
     }
 
+    /// Returns whether a move is adding this replica, and has not given it a vote yet. Even if it lacks only a few entries,
+    /// it gets none for a while after a snapshot. Never true for the system group, whose learners stay.
+    pub fn is_joining(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let mut learners = metrics.membership_config.membership().non_write_voter_ids();
+        self.id != GroupId::SYSTEM && learners.any(|learner| learner == self.node.0)
+    }
+
     /// Returns whether a change of the voters is removing this follower. It then gets no further entry, not even the one that
     /// removes it, and stays open until the system group has recorded the move. Never true for the system group.
     pub fn is_leaving(&self) -> bool {

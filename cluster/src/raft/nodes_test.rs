@@ -374,7 +374,7 @@ fn leadership_goes_where_it_is_sent() {
 }
 
 #[test]
-fn a_follower_knows_when_it_is_overdue_or_leaving() {
+fn a_follower_knows_when_it_is_joining_overdue_or_leaving() {
     simulate(1, async || {
         let nodes = Nodes::start_as_voters().await;
         let map = PartitionMap::even(4);
@@ -384,13 +384,13 @@ fn a_follower_knows_when_it_is_overdue_or_leaving() {
         let at_berta = nodes.groups(BERTA).open_member(keys).await.expect("opens");
         at_anna.add_learner(BERTA).await.expect("adds");
         nodes.until("Berta is up to date", |_| at_berta.applied_index() == at_anna.applied_index()).await;
-        assert!(!at_berta.is_leaving() && !at_berta.is_overdue());
+        assert!(at_berta.is_joining() && !at_berta.is_leaving() && !at_berta.is_overdue());
 
         at_berta.record_overdue(at_berta.applied_index().expect("has entries") + 1);
         assert!(at_berta.is_overdue());
         at_anna.change_voters(BTreeSet::from([ANNA, BERTA])).await.expect("promotes");
         nodes.until("the entry has arrived", |_| !at_berta.is_overdue()).await;
-        assert!(!at_berta.is_leaving());
+        assert!(!at_berta.is_joining() && !at_berta.is_leaving());
 
         at_anna.change_voters(BTreeSet::from([ANNA])).await.expect("removes");
         nodes.until("she knows that she leaves", |_| at_berta.is_leaving()).await;
@@ -426,7 +426,7 @@ fn a_group_is_retired_and_comes_back() {
         assert!(at_berta.is_catching_up() && !at_anna.is_catching_up(), "her reads go to Anna");
         at_anna.add_learner(BERTA).await.expect("adds");
         nodes.until("Berta follows", |_| at_anna.entries_behind(BERTA) == Some(0)).await;
-        nodes.until("she reads for herself", |_| !at_berta.is_catching_up()).await;
+        nodes.until("she has caught up", |_| !at_berta.is_catching_up()).await;
         assert!(!nodes.records(BERTA, &keys()).is_empty());
         at_anna.change_voters(BTreeSet::from([ANNA, BERTA])).await.expect("promotes");
         at_anna.change_voters(BTreeSet::from([ANNA])).await.expect("removes");
