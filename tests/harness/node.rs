@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -122,9 +122,13 @@ impl Node {
         thread::spawn(move || lines.map_while(Result::ok).for_each(|line| drop(sender.send(line))));
         let mut greeting = String::new();
         loop {
-            let Ok(line) = receiver.recv_timeout(READY_MAX) else {
-                let _ = child.kill();
-                return Err(format!("{:?}\n{greeting}", child.wait()));
+            let line = match receiver.recv_timeout(READY_MAX) {
+                Ok(line) => line,
+                Err(RecvTimeoutError::Disconnected) => return Err(format!("{:?}\n{greeting}", child.wait())),
+                Err(RecvTimeoutError::Timeout) => {
+                    let _ = child.kill().and_then(|()| child.wait());
+                    return Err(format!("it was still starting after {READY_MAX:?}\n{greeting}"));
+                }
             };
             if let Some(addresses) = line.strip_prefix("onggi ready ") {
                 let of =
