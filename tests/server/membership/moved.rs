@@ -9,10 +9,11 @@ use crate::node::{Node, error_of, server};
 use crate::place::three_nodes;
 
 #[test]
-fn all_machines_get_new_addresses_at_once() {
+fn all_machines_get_new_addresses_at_once_and_move_back() {
     let directory = TempDir::new().unwrap();
     let (mut places, nodes) = three_nodes(&directory);
     nodes.into_iter().for_each(Node::kill);
+    let old_addresses = places.each_ref().map(|place| place.peer.clone());
     let changes = places.each_mut().map(|place| {
         let old = place.peer.clone();
         place.change_address();
@@ -30,6 +31,18 @@ fn all_machines_get_new_addresses_at_once() {
     for place in &places {
         let saved = || fs::read_to_string(place.data_dir.join("peer/nodes.json")).unwrap();
         wait("the new addresses are saved", || places.iter().all(|other| saved().contains(&other.peer)));
+    }
+
+    // The machines move back one at a time, and nobody has removed the setting.
+    let mut running = Vec::new();
+    for ((node, mut place), old_address) in nodes.into_iter().zip(places).zip(old_addresses) {
+        assert!(node.terminate().success());
+        place.peer = old_address;
+        let node = place.start();
+        node.wait_until("the old address is on record", &["node", "list"], |list| {
+            list["nodes"][running.len()]["peer_address"] == *place.peer
+        });
+        running.push(node);
     }
 }
 

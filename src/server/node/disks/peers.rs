@@ -58,12 +58,16 @@ impl PeerPort {
     }
 }
 
-/// Returns the addresses of the other nodes. `moves` apply only until the cluster has recorded `own_address`, so that a
-/// leftover setting does no harm.
+/// Returns the addresses of the other nodes. `moves` apply only until the cluster has recorded this node's move, so that a
+/// leftover setting does no harm, even if the machines move again.
 pub fn address_book(established: &EstablishedIdentity, own_address: &str, moves: &[AddressChange]) -> AddressBook {
     let mut entries = established.peers.clone();
     let mut moved = Vec::new();
-    if established.recorded_address.as_deref() != Some(own_address) {
+    let is_recorded = |address: &str| established.recorded_address.as_deref() == Some(address);
+    // An address is both old and new if machines swap their addresses.
+    let has_moved =
+        moves.iter().any(|change| is_recorded(&change.new.0)) && !moves.iter().any(|change| is_recorded(&change.old.0));
+    if !is_recorded(own_address) && !has_moved {
         for (node, entry) in &mut entries {
             // An earlier start may have saved the new address, while the records still have the old one.
             let match_by_new_address = || moves.iter().find(|change| change.new.0 == entry.address);
