@@ -3,6 +3,7 @@
 //! announces. The records and their rules are in `metadata`, certificates in `peer::authority`, and the files on disk
 //! in the node crate.
 
+mod address_news;
 mod announce;
 mod founder;
 mod join_service;
@@ -27,8 +28,9 @@ use crate::metadata::secret_box::SecretBox;
 use crate::peer::authority::Authority;
 
 pub use crate::metadata::membership::text::{check_host_port, check_zone, is_loopback};
+pub(crate) use address_news::{address_news_handler, fetch_address_news};
 pub use announce::Announcement;
-pub(crate) use announce::{AnnouncementService, announce};
+pub(crate) use announce::{AnnouncementService, announce, announce_to};
 pub use founder::MembershipRecords;
 pub use founder::NodeIdentity;
 pub use join_service::Invitation;

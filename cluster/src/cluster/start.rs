@@ -34,7 +34,7 @@ use crate::format_level::FormatLevel;
 use crate::gossip::LocalDisk;
 use crate::hosts::Hosts;
 use crate::id::{ClusterId, GroupId, NodeId};
-use crate::membership::{Announcement, AnnouncementService, JoinService, Membership, announce};
+use crate::membership::{Announcement, AnnouncementService, JoinService, Membership, address_news_handler, announce};
 use crate::metadata::command::Change;
 use crate::metadata::master_keys::MasterKeys;
 use crate::metadata::outcome::Outcome;
@@ -183,6 +183,7 @@ impl StartingCluster {
             tokio::select! {
                 biased;
                 opened = self.open_current_groups(&mut local_groups) => opened?,
+                Err(refused) = self.announce() => return Err(refused),
                 // This never ends.
                 () = self.feed.clone().run() => {}
             }
@@ -191,7 +192,7 @@ impl StartingCluster {
     }
 
     async fn open_current_groups(&self, local_groups: &mut LocalGroups) -> Result<()> {
-        let placement = self.announce_and_get_placement().await?;
+        let placement = self.first_placement().await?;
         // The placement may have been read on another disk, while the next read needs the leader's address.
         replace_addresses(&self.addresses, &placement);
         self.publisher.publish(placement);
@@ -214,15 +215,10 @@ impl StartingCluster {
         Ok(())
     }
 
-    /// Waits for the first placement, and announces this node's address to the others if necessary. Fails if they
-    /// refuse the address permanently.
-    async fn announce_and_get_placement(&self) -> Result<Arc<Placement>> {
-        let Some(announcement) = &self.announcement else { return self.first_placement().await };
-        tokio::select! {
-            biased;
-            heard = self.first_placement() => heard,
-            refused = announce(&self.parts.peers, &self.addresses, self.options.node, announcement) => Err(refused),
-        }
+    /// Announces this node's address to the others, if it has one. Fails if they refuse it permanently.
+    async fn announce(&self) -> Result<()> {
+        let Some(announcement) = &self.announcement else { return Ok(()) };
+        announce(&self.parts.peers, &self.addresses, self.options.node, announcement).await
     }
 
     /// Waits for the current placement. A new member knows nothing until another node has sent it the
@@ -464,6 +460,7 @@ impl StartingCluster {
         let handlers =
             with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone(), self.views.clone());
         let Some(membership) = &self.membership else { return handlers };
+        let handlers = handlers.with(Method::ADDRESS_NEWS, address_news_handler(self.addresses.clone()));
         let announcements = AnnouncementService::new(membership.clone(), self.addresses.clone());
         handlers.with(Method::JOIN, JoinService::new(membership.clone())).with(Method::ANNOUNCE, announcements)
     }

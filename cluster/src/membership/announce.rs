@@ -2,14 +2,15 @@
 //! other nodes.
 //!
 //! If the address of a node changes while it is down, the others keep calling the old one, and the node needs them to
-//! record the new one. So it calls them at their known addresses until one has recorded it.
+//! record the new one. So it calls them at their known addresses until one has recorded it. That may be after its start,
+//! because a node that lacks no entry can read although nobody can call it.
 //!
 //! Invariant: a node can only change the address of the node that its certificate names.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all, pending};
+use futures::future::{BoxFuture, join_all};
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
@@ -27,25 +28,38 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(10);
 
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Repeats the announcement until another node has recorded it. Returns only if this node is not a member of the
-/// cluster.
-pub(crate) async fn announce(peers: &Peers, book: &AddressBook, node: NodeId, announcement: &Announcement) -> Error {
-    let payload = announcement.to_bytes();
+/// Repeats the announcement until another node has recorded it, if there is one. Fails only if this node is not a member of
+/// the cluster.
+pub(crate) async fn announce(
+    peers: &Peers,
+    book: &AddressBook,
+    node: NodeId,
+    announcement: &Announcement,
+) -> Result<()> {
     loop {
-        let others = book.nodes().into_iter().filter(|other| *other != node);
-        let calls = others.map(|other| peers.call(other, Method::ANNOUNCE, vec![payload.clone()], CALL_TIME_MAX));
-        let answers = join_all(calls).await;
-        if answers.iter().any(Result::is_ok) {
-            return pending().await;
-        }
-        for error in answers.into_iter().filter_map(Result::err) {
-            if error.kind() == ErrorKind::Conflict {
-                return error;
-            }
-            tracing::debug!(%error, "this disk's address is not on record yet");
+        let others: Vec<NodeId> = book.nodes().into_iter().filter(|other| *other != node).collect();
+        if others.is_empty() || announce_to(peers, &others, announcement).await? {
+            return Ok(());
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// Makes one attempt with each of `nodes`, and returns whether one of them has recorded the announcement.
+pub(crate) async fn announce_to(peers: &Peers, nodes: &[NodeId], announcement: &Announcement) -> Result<bool> {
+    let payload = announcement.to_bytes();
+    let calls = nodes.iter().map(|node| peers.call(*node, Method::ANNOUNCE, vec![payload.clone()], CALL_TIME_MAX));
+    let answers = join_all(calls).await;
+    if answers.iter().any(Result::is_ok) {
+        return Ok(true);
+    }
+    for error in answers.into_iter().filter_map(Result::err) {
+        if error.kind() == ErrorKind::Conflict {
+            return Err(error);
+        }
+        tracing::debug!(%error, "this disk's address is not on record yet");
+    }
+    Ok(false)
 }
 
 /// Handler of `Method::ANNOUNCE`, on any member.

@@ -39,6 +39,8 @@ struct Announced {
     address: String,
     /// The address that was on record at the time of the announcement.
     recorded_address: String,
+    /// Another node has passed it on, and may have missed a later announcement.
+    is_second_hand: bool,
 }
 
 impl AddressBook {
@@ -71,11 +73,45 @@ impl AddressBook {
 
     /// Sets the address that the node itself has announced. Unknown nodes are ignored.
     pub fn announce(&self, node: NodeId, address: &str) {
+        self.add_announcement(node, address, false);
+    }
+
+    /// Sets an address that the node has announced to another one, unless it has announced one here.
+    pub fn announce_second_hand(&self, node: NodeId, address: &str) {
+        self.add_announcement(node, address, true);
+    }
+
+    fn add_announcement(&self, node: NodeId, address: &str, is_second_hand: bool) {
         let mut sources = self.sources.lock();
         let Some(entry) = sources.recorded.get(&node) else { return };
-        let announced = Announced { address: address.to_owned(), recorded_address: entry.address.clone() };
-        sources.announced.insert(node, announced);
-        self.publish(&sources);
+        let earlier = sources.announced.get(&node);
+        if is_second_hand && earlier.is_some_and(|earlier| !earlier.is_second_hand) {
+            return;
+        }
+        let is_changed = earlier.map_or(&entry.address, |earlier| &earlier.address) != address;
+        if entry.address == address {
+            sources.announced.remove(&node);
+        } else {
+            let recorded_address = entry.address.clone();
+            sources.announced.insert(node, Announced { address: address.to_owned(), recorded_address, is_second_hand });
+        }
+        if is_changed {
+            self.publish(&sources);
+        }
+    }
+
+    pub fn forget_second_hand(&self) {
+        let mut sources = self.sources.lock();
+        if sources.announced.extract_if(.., |_, announced| announced.is_second_hand).count() > 0 {
+            self.publish(&sources);
+        }
+    }
+
+    /// Returns the addresses that nodes have announced to this one, and that are not on record.
+    pub fn unrecorded_addresses(&self) -> Vec<(NodeId, String)> {
+        let sources = self.sources.lock();
+        let first_hand = sources.announced.iter().filter(|(_, announced)| !announced.is_second_hand);
+        first_hand.map(|(node, announced)| (*node, announced.address.clone())).collect()
     }
 
     /// Sets the nodes that were members and can never be members again.
@@ -147,6 +183,23 @@ mod tests {
         assert_eq!(address(), "new:1");
         book.update(entries("newest:1"));
         assert_eq!(address(), "newest:1");
+    }
+
+    #[test]
+    fn a_second_hand_address_is_neither_passed_on_nor_kept() {
+        let book = AddressBook::new(entries("old:1"));
+        let address = || book.get(NodeId(2)).expect("is a member").address;
+        book.announce_second_hand(NodeId(2), "heard:1");
+        assert_eq!((address().as_str(), book.unrecorded_addresses()), ("heard:1", Vec::new()));
+        book.forget_second_hand();
+        assert_eq!(address(), "old:1");
+
+        book.announce(NodeId(2), "new:1");
+        book.announce_second_hand(NodeId(2), "heard:1");
+        book.forget_second_hand();
+        assert_eq!(book.unrecorded_addresses(), [(NodeId(2), "new:1".to_owned())]);
+        book.announce(NodeId(2), "old:1");
+        assert_eq!((address().as_str(), book.unrecorded_addresses()), ("old:1", Vec::new()));
     }
 
     #[test]

@@ -161,6 +161,7 @@ methods! {
     PING = 1 Control,
     JOIN = 2 Control,
     ANNOUNCE = 3 Control,
+    ADDRESS_NEWS = 4 Control,
     FENCE = 120 Control,
     CLOCK = 8 Control,
     RAFT_APPEND = 16 Control,

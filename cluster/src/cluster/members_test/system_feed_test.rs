@@ -23,6 +23,7 @@ use crate::client::placement::Placement;
 use crate::cluster::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId, TokenId};
+use crate::membership::Announcement;
 use crate::metadata::account;
 use crate::metadata::command::Change;
 use crate::metadata::membership::{NewNode, NodeAddresses, NodeState, NodeUpdate};
@@ -55,6 +56,8 @@ struct Machines {
     running: BTreeMap<NodeId, Cluster>,
     /// The address books with which disks start. The network ignores the books of all other disks.
     books: BTreeMap<NodeId, AddressBook>,
+    /// What disks announce when they start. The other disks announce nothing.
+    announcements: BTreeMap<NodeId, Announcement>,
     options: ClusterOptions,
     users: usize,
 }
@@ -79,6 +82,7 @@ impl Machines {
             disks: BTreeMap::new(),
             running: BTreeMap::new(),
             books: BTreeMap::new(),
+            announcements: BTreeMap::new(),
             options: ClusterOptions {
                 groups: 1,
                 tolerance: Tolerance::One,
@@ -165,8 +169,9 @@ impl Machines {
                 Ok(())
             }),
         };
+        let announcement = self.announcements.get(&node).cloned();
         let membership =
-            MembershipOptions { cluster: CLUSTER, master_key: KEY.into(), founder: node == FIRST, announcement: None };
+            MembershipOptions { cluster: CLUSTER, master_key: KEY.into(), founder: node == FIRST, announcement };
         let options = ClusterOptions { node, host, ..self.options.clone() };
         Cluster::start_member(options, engine, network, membership).await.unwrap()
     }

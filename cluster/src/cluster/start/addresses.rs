@@ -1,5 +1,6 @@
 //! Repairs an outdated address book (docs/internals/nodes.md). `PlacementUpdater` needs the leader of the system group
-//! for that, which may have joined or moved while this disk was down or cut off.
+//! for that, which may have joined or moved while this disk was down or cut off. If this disk has moved, it is the books of
+//! the others that are outdated.
 //!
 //! Invariant: no disk is removed from the book here, and a disk that is up keeps its address.
 
@@ -8,6 +9,7 @@ use std::time::Duration;
 use crate::blocking;
 use crate::error::Result;
 use crate::id::NodeId;
+use crate::membership::{Announcement, announce_to, fetch_address_news};
 use crate::metadata::membership::{self, NodeRecord, NodeState};
 use crate::peer::{AddressBook, PeerEntry};
 use crate::placement::NodeComponents;
@@ -15,15 +17,35 @@ use crate::placement::NodeComponents;
 /// The pause before each attempt. Most starts end before the first one.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+const ANNOUNCEMENT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Runs until dropped.
 pub(super) async fn refresh_during_start(parts: &NodeComponents, book: &AddressBook) -> ! {
     refresh_while(parts, book, || true).await
 }
 
-/// Runs until dropped. With the feed, a running disk learns new addresses from any feeder.
+/// Runs until dropped. With the feed, a running disk learns new addresses from any feeder, but a voter may need them to
+/// elect the leader.
 pub(super) async fn refresh_without_leader(parts: &NodeComponents, book: &AddressBook) -> ! {
     let system = parts.groups.system();
-    refresh_while(parts, book, || !system.uses_feed() && system.misses_leader()).await
+    refresh_while(parts, book, || (!system.uses_feed() || system.is_voter()) && system.misses_leader()).await
+}
+
+/// Announces this disk's address again whenever the others may have another one. That is so if the start has ended before its
+/// announcement was recorded, or if a late announcement of an earlier start has replaced it. Returns if it is refused.
+pub(super) async fn keep_announced(parts: NodeComponents, book: AddressBook, announcement: Announcement) {
+    let system = parts.groups.system();
+    let is_outdated = |record: &NodeRecord| record.peer_address != announcement.addresses.peer;
+    for round in 0.. {
+        let may_be_unreachable = !system.uses_feed() && system.misses_leader();
+        if (may_be_unreachable || parts.placement.current().nodes.get(&parts.node).is_some_and(is_outdated))
+            // Not to all disks, because all of them do this while there is no leader.
+            && let Err(error) = announce_to(&parts.peers, &disks_to_ask(&parts, &book, round), &announcement).await
+        {
+            return tracing::warn!(%error, "the cluster refuses this disk's address");
+        }
+        tokio::time::sleep(ANNOUNCEMENT_CHECK_INTERVAL).await;
+    }
 }
 
 async fn refresh_while(parts: &NodeComponents, book: &AddressBook, is_needed: impl Fn() -> bool) -> ! {
@@ -31,6 +53,7 @@ async fn refresh_while(parts: &NodeComponents, book: &AddressBook, is_needed: im
     loop {
         tokio::time::sleep(INTERVAL).await;
         if !is_needed() {
+            book.forget_second_hand();
             continue;
         }
         match read_own_record_of_leader(parts).await {
@@ -45,6 +68,12 @@ async fn refresh_while(parts: &NodeComponents, book: &AddressBook, is_needed: im
                     break;
                 }
                 Err(error) => tracing::debug!(%error, "cannot read the addresses on another disk"),
+            }
+            let placement = parts.placement.current();
+            let was_removed =
+                |node| placement.nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed);
+            if let Err(error) = fetch_address_news(&parts.peers, book, node, was_removed).await {
+                tracing::debug!(%error, "cannot ask another disk for the addresses that it knows");
             }
         }
         round += 1;

@@ -10,7 +10,7 @@ use crate::client::placement::Placement;
 use crate::client::{MetadataClient, OpenViews, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::start::StartingCluster;
-use crate::cluster::start::addresses::refresh_without_leader;
+use crate::cluster::start::addresses::{keep_announced, refresh_without_leader};
 use crate::cluster::{Cluster, ClusterParts};
 use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor, ReplicaMap};
 use crate::error::{Error, ErrorKind, Result};
@@ -100,6 +100,12 @@ impl StartingCluster {
             });
             jobs.spawn_resumable("system feed", self.feed, SystemFeed::run);
             jobs.spawn_resumable("view expiry", self.views, OpenViews::run_expiry);
+            if let Some(announcement) = self.announcement {
+                let state = (parts.clone(), addresses.clone(), announcement);
+                jobs.spawn_finite("announcement", state, |(parts, book, announcement), stop| async move {
+                    stop.run_until_cancelled(keep_announced(parts, book, announcement)).await;
+                });
+            }
             let shared = options.host.placement.clone();
             let updater =
                 PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses.clone(), shared);

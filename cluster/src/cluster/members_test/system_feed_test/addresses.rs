@@ -1,4 +1,4 @@
-//! A machine finds the leader of the system group although its address book is outdated.
+//! A machine and the leader of the system group find each other although an address book is outdated.
 
 use super::*;
 use crate::peer::PeerEntry;
@@ -32,6 +32,20 @@ impl Machines {
             self.commit(SystemChange::UpdateNode { node: disk, update }).await;
         }
         sleep(Duration::from_secs(1)).await;
+    }
+
+    /// Gives a machine that is down a new address, which only its announcement tells the running disks.
+    fn move_unnoticed(&mut self, machine: u64, peer: &str) {
+        for (disk, cluster) in &self.running {
+            self.network.use_address_book(*disk, cluster.inner.addresses.clone());
+        }
+        self.save_addresses(machine, &self.addresses());
+        for node in disks_of(machine) {
+            self.network.set_address(node, peer.to_owned());
+            let NewNode { disk, addresses, release, .. } = new_node(node);
+            let addresses = NodeAddresses { peer: peer.to_owned(), ..addresses };
+            self.announcements.insert(node, Announcement { disk, addresses, release });
+        }
     }
 }
 
@@ -113,5 +127,83 @@ fn a_machine_starts_although_all_others_have_moved_while_it_was_down() {
             network.heal_all();
         };
         tokio::join!(machines.run(&disks), heal);
+    });
+}
+
+/// A disk that lacks no entry can read although nobody can call it, so its start does not wait for the announcement.
+#[test]
+fn a_disk_announces_its_new_address_even_after_it_has_started() {
+    simulate(15, async || {
+        let mut machines = Machines::start(4).await;
+        sleep(Duration::from_secs(15)).await;
+        let disks = disks_of(4);
+        for disk in disks {
+            machines.on(disk).engine().metadata_store().flush().await.unwrap();
+        }
+        machines.kill_machine(4).await;
+        machines.move_unnoticed(4, "new.example:9002");
+        // The first announcement fails, and a read is retried sooner.
+        for disk in disks {
+            machines.network.isolate(disk, machines.running.keys().copied());
+        }
+        let network = machines.network.clone();
+        let heal = async {
+            sleep(Duration::from_millis(100)).await;
+            network.heal_all();
+        };
+        tokio::join!(machines.run(&disks), heal);
+        assert_ne!(machines.addresses()[&disks[0]].address, "new.example:9002", "the start has waited");
+        machines.check_all_follow().await;
+        assert!(disks.iter().all(|disk| machines.addresses()[disk].address == "new.example:9002"));
+    });
+}
+
+#[test]
+fn a_disk_takes_back_its_address_from_a_late_announcement_of_an_earlier_start() {
+    simulate(16, async || {
+        let mut machines = Machines::start(4).await;
+        let [node, _] = disks_of(4);
+        machines.kill_machine(4).await;
+        machines.move_unnoticed(4, "new.example:9002");
+        machines.run(&disks_of(4)).await;
+        sleep(Duration::from_secs(10)).await;
+        let update = NodeUpdate { addresses: Some(new_node(node).addresses), ..NodeUpdate::default() };
+        machines.commit(SystemChange::UpdateNode { node, update }).await;
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!(machines.addresses()[&node].address, "new.example:9002");
+        machines.check_all_follow().await;
+    });
+}
+
+#[test]
+fn a_voter_admits_another_that_has_joined_while_it_was_down_although_there_is_no_leader_without_them() {
+    simulate(17, async || {
+        let mut machines = Machines::start(VOTER_MACHINES).await;
+        let mut addresses = machines.addresses();
+        addresses.retain(|disk, _| machine_of(*disk) != 3);
+        machines.kill_machine(2).await;
+        machines.check_all_follow().await;
+        let placement = machines.any().placement();
+        let voter = placement.voters(GroupId::SYSTEM).iter().find(|voter| machine_of(**voter) == 1);
+        machines.kill(*voter.unwrap()).await;
+        machines.save_addresses(2, &addresses);
+        machines.run(&disks_of(2)).await;
+        machines.check_all_follow().await;
+    });
+}
+
+#[test]
+fn voters_that_have_all_moved_find_each_other_through_a_machine_that_has_not() {
+    simulate(18, async || {
+        let mut machines = Machines::start(4).await;
+        sleep(Duration::from_secs(5)).await;
+        for machine in 1..=VOTER_MACHINES {
+            machines.kill_machine(machine).await;
+        }
+        for machine in 1..=VOTER_MACHINES {
+            machines.move_unnoticed(machine, &format!("machine{machine}.example:9002"));
+        }
+        machines.run(&(1..=VOTER_MACHINES).flat_map(disks_of).collect::<Vec<_>>()).await;
+        machines.check_all_follow().await;
     });
 }
