@@ -9,6 +9,8 @@ use super::{Rocks, backend};
 
 /// The prefixes of RocksDB's messages for a failed sync.
 const SYNCS: [&str; 3] = ["While fsync", "While fdatasync", "While sync_file_range"];
+/// The prefix of RocksDB's message for a failed read from a table.
+const TABLE_READ: &str = "While pread";
 /// The C library's texts for `ENOSPC` and `EDQUOT`.
 const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 /// The C library's texts for `EMFILE` and `ENFILE`, `ENOMEM`, and `EAGAIN`.
@@ -33,6 +35,10 @@ fn classify(kind: &rocksdb::ErrorKind, text: &str) -> ErrorKind {
         rocksdb::ErrorKind::Incomplete => ErrorKind::WouldBlock,
         _ => ErrorKind::Internal,
     }
+}
+
+pub(super) fn is_failed_table_read(source: &rocksdb::Error) -> bool {
+    source.as_ref().contains(TABLE_READ)
 }
 
 pub(super) fn classify_open_error(source: rocksdb::Error) -> Error {

@@ -14,6 +14,7 @@ use onggi_types::error::{Context, Error, ErrorKind, Result};
 use rocksdb::{Options, SstFileWriter};
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 
+use super::fault::is_failed_table_read;
 use super::overlay::Change;
 use super::record_cache::CACHED;
 use super::{ColumnFamily, Rocks, RocksOptions, fault};
@@ -109,11 +110,16 @@ impl Rocks {
         Ok(())
     }
 
-    /// RocksDB refuses a damaged table before it changes anything, so the disk takes further writes. Otherwise each
-    /// repetition after a start would stop all its groups again.
+    /// RocksDB refuses a damaged or unreadable table before it changes anything, so the disk takes further writes.
+    /// Otherwise each repetition after a start would stop all its groups again.
     fn ingest_failed(&self, error: rocksdb::Error) -> Error {
+        let is_unreadable = is_failed_table_read(&error);
         let error = fault("add a table to rocksdb", error);
-        if error.kind == ErrorKind::Corrupt { self.read_failed(error) } else { self.write_failed(error) }
+        if is_unreadable || error.kind == ErrorKind::Corrupt {
+            self.read_failed(error)
+        } else {
+            self.write_failed(error)
+        }
     }
 
     /// Estimates the bytes that the keys `from ≤ key < to` take in files, without a scan. It is 0 for a database in
@@ -184,6 +190,28 @@ mod tests {
         batch.put(RECORDS, b"key", b"value");
         rocks.write(batch, Durability::Unlogged).unwrap();
         assert_eq!(rocks.snapshot().get(RECORDS, b"key").unwrap().unwrap(), "value");
+    }
+
+    #[test]
+    fn an_unreadable_table_counts_as_damage_and_not_as_a_failed_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let rocks = Rocks::open(&directory.path().join("rocks"), &RocksOptions::default(), Poison::default()).unwrap();
+        // A directory can be opened like a table, and each read fails. Its entry gives it a size on every file system.
+        let path = directory.path().join("staged.sst");
+        std::fs::create_dir_all(path.join("n".repeat(200))).unwrap();
+        let error = rocks.ingest(RECORDS, &path).unwrap_err();
+        assert!(rocks.poison().damage().is_some() && rocks.poison().cause().is_none(), "{error}");
+    }
+
+    #[test]
+    fn similar_payloads_take_no_less_space_in_a_table_than_in_blob_files() {
+        let mut table = TableWriter::create(ColumnFamily::InlinePayload).unwrap();
+        let payload: Vec<u8> = (0..1024).map(|_| rand::random()).collect();
+        for number in 0_u32..1000 {
+            table.put(&number.to_be_bytes(), &payload).unwrap();
+        }
+        table.finish().unwrap();
+        assert!((1_024_000..1_100_000).contains(&table.bytes()), "{}", table.bytes());
     }
 
     #[test]

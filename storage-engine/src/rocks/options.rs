@@ -12,6 +12,9 @@ const MIB: usize = 1 << 20;
 
 pub(super) const COMPACTION_BYTES_MAX: u64 = 256 << 20;
 
+/// Smaller payloads stay in tables. A reference to a blob file would save little, and reading takes one more lookup.
+const BLOB_BYTES_MIN: usize = 1024;
+
 /// A table is compacted at once if this many of twice as many consecutive records are tombstones. Skipping this many
 /// takes a listing as long as the rest of its request.
 pub(super) const DENSE_DELETES: usize = 1000;
@@ -99,7 +102,16 @@ impl RocksOptions {
     }
 
     pub(super) fn for_table_writer(&self, cf: ColumnFamily) -> Options {
-        self.column_family(cf, self.block_cache.handle())
+        let cache = self.block_cache.handle();
+        let mut options = self.column_family(cf, cache);
+        if cf == ColumnFamily::InlinePayload {
+            // A compaction moves these payloads to blob files, which compress each by itself. Similar payloads that had
+            // shared a block would then take many times the space that was checked for them.
+            let mut table = table(cache);
+            table.set_block_size(BLOB_BYTES_MIN);
+            options.set_block_based_table_factory(&table);
+        }
+        options
     }
 
     pub(super) fn column_families(&self) -> Vec<ColumnFamilyDescriptor> {
@@ -131,8 +143,7 @@ impl RocksOptions {
     /// them.
     fn payloads_in_blob_files(&self, options: &mut Options, cache: &Cache) {
         options.set_enable_blob_files(true);
-        // For smaller payloads, a reference saves little, and reading takes one more lookup.
-        options.set_min_blob_size(1024);
+        options.set_min_blob_size(BLOB_BYTES_MIN as u64);
         options.set_blob_file_size(64 * MIB as u64);
         // A blob file keeps the compressed form even where it is longer, which costs random bytes 0.4 %. Each file
         // records its compression, and every release can read LZ4.
