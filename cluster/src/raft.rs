@@ -26,6 +26,7 @@ mod read_ahead;
 mod slow_disk;
 mod snapshot;
 mod snapshot_file;
+mod snapshot_history;
 mod snapshot_install;
 mod snapshot_receive;
 mod snapshot_send;
@@ -45,6 +46,7 @@ pub use feed::{FEED_WAIT, FeedAnswer, FeedOutcome, FeedRequest, system_index};
 pub use floor::encode_first_position;
 pub use group::{Group, GroupStatus};
 pub use group_keys::{GroupKeys, OwnersRange};
+pub use group_members::ENTRIES_BEHIND_MAX;
 pub use group_set::{GroupSet, GroupSetOptions, Opening};
 pub use options::RaftOptions;
 pub use peer_service::serve_groups;
@@ -66,6 +68,8 @@ mod local_quorum_test;
 mod lost_log_test;
 #[cfg(test)]
 mod nodes_test;
+#[cfg(test)]
+mod offer_test;
 #[cfg(test)]
 mod placement_test;
 #[cfg(test)]

@@ -29,6 +29,9 @@ const TRANSFER_POLL: Duration = Duration::from_millis(10);
 /// `RaftOptions::log_entries_kept`.
 const CATCHING_UP_ENTRIES: u64 = 1000;
 
+/// A member that lacks at most this many entries has caught up, because one message brings the rest.
+pub const ENTRIES_BEHIND_MAX: u64 = 512;
+
 impl Group {
     /// Returns the voters in the last membership of the log; those of both sets while one replaces the other.
     pub fn voters(&self) -> BTreeSet<NodeId> {
@@ -149,6 +152,25 @@ impl Group {
         let matched = metrics.replication.as_ref()?.get(&node.0)?;
         let next = matched.as_ref().map_or(0, |log_id| log_id.index + 1);
         Some(metrics.last_log_index.map_or(0, |last| last + 1).saturating_sub(next))
+    }
+
+    /// Returns whether a member is far behind this leader, needs a snapshot, or refuses entries because its disk is full.
+    pub fn is_lagging(&self, node: NodeId) -> bool {
+        let needs_snapshot = {
+            let metrics = self.metrics.borrow_watched();
+            let matched = metrics.replication.as_ref().and_then(|members| *members.get(&node.0)?);
+            matched.is_none() || matched < metrics.purged
+        };
+        // A full disk still takes the entries of the groups that need it for their majority.
+        let behind_max = if self.network.is_full(node) { 0 } else { ENTRIES_BEHIND_MAX };
+        node != self.node && (needs_snapshot || self.entries_behind(node).is_none_or(|behind| behind > behind_max))
+    }
+
+    /// Returns whether a member is getting a snapshot, or the entries after it. The next leader would begin again.
+    pub fn is_rebuilding_member(&self) -> bool {
+        let sent = &self.network.sent;
+        let is_behind = |node: &NodeId| self.network.peers.is_up(*node) && self.is_lagging(*node);
+        sent.is_sending(self.id) || (sent.was_installed_recently(self.id) && self.voters().iter().any(is_behind))
     }
 
     /// Waits until all voters and learners have confirmed the entry at `index` to this leader. Fails with `Unavailable`

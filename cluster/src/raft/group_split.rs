@@ -54,6 +54,12 @@ impl Group {
         Ok(self.store.flush().await?)
     }
 
+    /// Like `purge_through`, but does nothing while a snapshot is being sent, which would be too old on arrival. Members
+    /// without state get a snapshot anyway then, because the log lacks its beginning.
+    pub async fn purge_for_new_members(&self, floor: u64, limit: Duration) -> Result<()> {
+        if self.network.sent.is_sending(self.id) { Ok(()) } else { self.purge_through(floor, limit).await }
+    }
+
     /// Purges the log at least through `floor`, so that a member without state gets a snapshot. Fails with
     /// `Unavailable` after `limit`; the caller may try again.
     pub async fn purge_through(&self, floor: u64, limit: Duration) -> Result<()> {

@@ -283,18 +283,25 @@ fn a_start_removes_the_staged_files_of_a_group_that_it_does_not_open() {
 #[test]
 fn a_staged_file_with_an_unreadable_sector_counts_as_damage() {
     simulate(1, async || {
-        let fs = SimulatedDisk::new(1 << 40, Fuse::never());
-        let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
-        let options = EngineOptions::new(PathBuf::from("/drive"));
-        let engine =
-            StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
-        let keys = GroupKeys::system();
-        put(&engine, &keys.applied(), &AppliedRecord::default().to_bytes());
-        let file = begin_install(&engine, state_of(&engine, &keys)).await;
-        fs.fail_reads_from(file.path(), Some(20));
-        let files = SnapshotFiles::from_engine(&engine);
-        snapshot_install::resume(engine.metadata_store(), &Arc::new(keys), &files).await.expect_err("cannot read");
-        assert!(engine.disk().poison().damage().is_some());
+        for is_resumed in [true, false] {
+            let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+            let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
+            let options = EngineOptions::new(PathBuf::from("/drive"));
+            let engine =
+                StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+            let keys = Arc::new(GroupKeys::system());
+            put(&engine, &keys.applied(), &AppliedRecord::default().to_bytes());
+            let file = begin_install(&engine, state_of(&engine, &keys)).await;
+            fs.fail_reads_from(file.path(), Some(20));
+            let files = SnapshotFiles::from_engine(&engine);
+            let installed = if is_resumed {
+                snapshot_install::resume(engine.metadata_store(), &keys, &files).await
+            } else {
+                snapshot_install::install(engine.metadata_store(), &keys, &files, file).await
+            };
+            installed.expect_err("cannot read");
+            assert!(engine.disk().poison().damage().is_some(), "is_resumed: {is_resumed}");
+        }
     });
 }
 

@@ -248,8 +248,8 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 // the meantime must still be in the log when the snapshot is installed. Otherwise, the member would need another
 // snapshot, and so on for ever.
 
-/// With less free space, entries are not kept for members. This is far more than the reserve below which the disk
-/// refuses objects.
+/// With less free space, entries are kept only for the sake of a snapshot. This is far more than the reserve below which
+/// the disk refuses objects, because a member that is full takes no entries for a long time.
 const FREE_BYTES_MIN: u64 = 4 << 30;
 
 /// One more log entry is kept for every this many key-value pairs of a snapshot. A snapshot moves far more pairs in a
@@ -330,7 +330,11 @@ impl Group {
         let last = metrics.last_log_index.map_or(0, |last| last + 1);
         let ends =
             LogEnds { purged: end(metrics.purged), purges_to, last, snapshot_pairs: self.network.sent.pairs(self.id) };
-        ends.is_needed(&self.options, matched) && self.health.status().free_bytes >= FREE_BYTES_MIN
+        let disk = self.health.status();
+        // A disk that is nearly full gives its groups away. Each of these snapshots would otherwise be too old on arrival.
+        let is_for_snapshot = is_sending || self.network.sent.was_installed_recently(self.id);
+        let has_space = disk.free_bytes >= FREE_BYTES_MIN || (is_for_snapshot && disk.accepts_objects);
+        has_space && ends.is_needed(&self.options, matched)
     }
 }
 

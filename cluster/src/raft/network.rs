@@ -38,7 +38,8 @@ use crate::raft::message::{
 };
 use crate::raft::options::{LogId, Membership, TypeConfig, Vote};
 use crate::raft::snapshot::SnapshotData;
-use crate::raft::snapshot_send::{self, SentSnapshots};
+use crate::raft::snapshot_history::SentSnapshots;
+use crate::raft::snapshot_send;
 
 type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
 

@@ -264,11 +264,12 @@ fn a_snapshot_is_not_sent_again_because_its_last_answer_was_lost() {
 }
 
 /// If the log were purged during a transfer, the snapshot would be too old when it is installed, and another one would
-/// be needed.
+/// be needed. The leader's disk is nearly full, as when it gives its groups away.
 #[test]
 fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
     simulate(1, async || {
         let nodes = Nodes::start(NetworkOptions::default()).await;
+        nodes.set_free_bytes(ANNA, 2 << 30);
         let leader = nodes.system(ANNA);
         create_user(leader, "early").await.expect("commits");
         let early = leader.status().applied_index.expect("has applied");
@@ -285,13 +286,42 @@ fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
             nodes.engine(ANNA).metadata_store().flush().await.expect("flushes");
             leader.purge_flushed().await.expect("looks");
         }
+        let split = leader.status().applied_index.expect("has applied");
+        leader.purge_for_new_members(split, LIMIT).await.expect("waits for the snapshot");
         assert_eq!(leader.status().purged_index, Some(early));
+        assert!(leader.is_lagging(BERTA) && leader.is_rebuilding_member());
         drop(held_up);
         nodes.until("Berta has all", |test| test.users(BERTA).len() == 1 + late.len()).await;
         assert_eq!(leader.network.snapshots_sent.load(Ordering::Relaxed), 1);
         nodes.until("Berta has said so", |test| test.system(ANNA).entries_behind(BERTA) == Some(0)).await;
+        assert!(!leader.is_lagging(BERTA) && !leader.is_rebuilding_member());
         leader.purge_flushed().await.expect("purges");
         nodes.until("the log is purged", |test| test.system(ANNA).status().purged_index > Some(early)).await;
+    });
+}
+
+#[test]
+fn a_leader_with_little_space_keeps_its_log_only_while_a_snapshot_is_recent() {
+    simulate(1, async || {
+        let nodes = Nodes::start(NetworkOptions::default()).await;
+        let leader = nodes.system(ANNA);
+        create_user(leader, "early").await.expect("commits");
+        let early = leader.status().applied_index.expect("has applied");
+        leader.purge_through(early, LIMIT).await.expect("purges");
+        leader.add_learner(BERTA).await.expect("adds");
+        nodes.until("Berta has the snapshot", |_| leader.entries_behind(BERTA) == Some(0)).await;
+        nodes.set_free_bytes(ANNA, 2 << 30);
+        // Berta is up, and takes no entries.
+        nodes.set_free_bytes(BERTA, 64 << 20);
+        for some in names("late", 2000).iter().collect::<Vec<_>>().chunks(250) {
+            join_all(some.iter().map(|name| create_user(leader, name))).await;
+        }
+        nodes.engine(ANNA).metadata_store().flush().await.expect("flushes");
+        leader.purge_flushed().await.expect("looks");
+        tokio::time::sleep(Duration::from_mins(10)).await;
+        assert_eq!(leader.status().purged_index, Some(early));
+        leader.purge_flushed().await.expect("purges");
+        nodes.until("the log is purged", |_| leader.status().purged_index > Some(early)).await;
     });
 }
 

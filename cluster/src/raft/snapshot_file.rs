@@ -23,7 +23,7 @@ use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode};
 use onggi_storage_engine::rocks::{ColumnFamily, KeyRange};
 use onggi_tasks::spawn_blocking;
-use onggi_types::error::{Context, Error, Result};
+use onggi_types::error::{Context, Error, ErrorKind, Result};
 use onggi_types::format::{Decoder, Encoder, Level, Record};
 
 use super::format::AppliedRecord;
@@ -270,21 +270,29 @@ impl SnapshotFile {
         &self.tables
     }
 
-    /// Calls `visit` with each block of pairs, in order.
+    /// Calls `visit` with each block of pairs, in order. Fails with `Corrupt` if the file cannot be read.
     pub fn for_each_block(
         &self,
         fs: &dyn FileSystem,
         mut visit: impl FnMut(BlockKind, Bytes) -> Result<()>,
     ) -> Result<()> {
-        let mut blocks = Blocks::open(fs, &self.path)?;
+        let mut blocks = Blocks::open(fs, &self.path).map_err(unreadable_as_corrupt)?;
         loop {
-            match blocks.next_block()? {
+            match blocks.next_block().map_err(unreadable_as_corrupt)? {
                 (BlockKind::Header | BlockKind::Table, _) => {}
                 (BlockKind::End, _) => return Ok(()),
                 (kind, payload) => visit(kind, payload)?,
             }
         }
     }
+}
+
+/// Makes a sector that cannot be read count as damage, as it does in the database.
+pub fn unreadable_as_corrupt(mut error: Error) -> Error {
+    if error.kind == ErrorKind::DiskFailed {
+        error.kind = ErrorKind::Corrupt;
+    }
+    error
 }
 
 /// Calls `visit` with each key and value of a block.

@@ -17,7 +17,7 @@ use onggi_types::format::Record;
 
 use super::format::AppliedRecord;
 use super::group_keys::GroupKeys;
-use super::snapshot_file::{BlockKind, SnapshotFile, SnapshotFiles, for_each_pair};
+use super::snapshot_file::{BlockKind, SnapshotFile, SnapshotFiles, for_each_pair, unreadable_as_corrupt};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId};
 use crate::metadata::key::GroupSpace;
@@ -129,14 +129,9 @@ impl Install {
         ignore_not_found(fs.remove(&self.files.staging_path(self.keys.group())))
     }
 
-    /// Reads the whole staging file. A sector that cannot be read counts as damage, as it does in the database.
+    /// Reads the whole staging file.
     fn open_staged(&self) -> engine::Result<SnapshotFile> {
-        self.files.open(&self.files.staging_path(self.keys.group())).map_err(|mut error| {
-            if error.kind == engine::ErrorKind::DiskFailed {
-                error.kind = engine::ErrorKind::Corrupt;
-            }
-            error
-        })
+        self.files.open(&self.files.staging_path(self.keys.group())).map_err(unreadable_as_corrupt)
     }
 
     /// Replaces the state, with one batch per block, and then table by table. The state is incomplete until the end,

@@ -8,9 +8,9 @@
 //! snapshot. While the follower is down, openraft tries again five times a second, but the first step fails and nothing
 //! is read.
 //!
-//! A large state is streamed: it is offered with an estimate of its size, read only once, and sent as tables.
+//! A large state is streamed: it is offered with an estimate of its size, read only once, and sent as tables. It is
+//! measured only for a follower that has lacked space.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,18 +22,17 @@ use onggi_tasks::spawn_blocking;
 use onggi_types::format::Record;
 use openraft::errors::{StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
-use crate::id::GroupId;
 use crate::peer::{Method, Payload};
 use crate::raft::format::VoteRecord;
 use crate::raft::message::{SnapshotBegin, SnapshotBegun, SnapshotBlock, SnapshotEnd};
-use crate::raft::network::{PeerGroup, decode, rpc_error};
+use crate::raft::network::{PeerGroup, rpc_error};
 use crate::raft::options::{TypeConfig, Vote};
 use crate::raft::snapshot::{GroupState, SnapshotData};
 use crate::raft::snapshot_file::{SnapshotEncoder, end_block};
+use crate::raft::snapshot_history::StreamSize;
 use crate::raft::snapshot_stream::{SliceEncoder, SnapshotStream};
 
 /// Time limits of a step: for one call, and for all calls together.
@@ -59,117 +58,166 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Shortest pause after the state was read in vain, for example because the follower has no space for it.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-type SendError = StreamingError<TypeConfig>;
-
-type Result<T> = std::result::Result<T, SendError>;
-
-/// The snapshots that this node sends or has sent, which decide how much of a log is kept (`log`).
-#[derive(Default)]
-pub struct SentSnapshots {
-    /// The number of key-value pairs in each group's largest snapshot. Each transfer holds a clone of the `Arc`.
-    pairs: Mutex<BTreeMap<GroupId, Arc<AtomicU64>>>,
+/// Why an attempt has failed.
+enum Failure {
+    /// This node cannot read the state.
+    Read(Error),
+    /// The follower has not accepted the offer.
+    Offer(Error),
+    /// A block or the end has failed.
+    Transfer(Error),
 }
 
-impl SentSnapshots {
-    pub fn is_sending(&self, group: GroupId) -> bool {
-        self.pairs.lock().get(&group).is_some_and(|pairs| Arc::strong_count(pairs) > 1)
-    }
+type Result<T, E = Failure> = std::result::Result<T, E>;
 
-    pub fn pairs(&self, group: GroupId) -> u64 {
-        self.pairs.lock().get(&group).map_or(0, |pairs| pairs.load(Ordering::Relaxed))
-    }
-
-    /// Registers a transfer, which lasts until the result is dropped.
-    fn begin(&self, group: GroupId) -> Arc<AtomicU64> {
-        self.pairs.lock().entry(group).or_default().clone()
-    }
-}
-
-pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Result<SnapshotResponse<TypeConfig>> {
+pub async fn send(
+    target: &PeerGroup,
+    vote: Vote,
+    snapshot: SnapshotData,
+) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     let SnapshotData::State(state) = snapshot else {
-        return Err(unreachable(&Error::new(ErrorKind::Internal, "send snapshot: it has no state")));
+        return Err(Unreachable::from_string("send snapshot: it has no state").into());
     };
     // Asked before waiting for a permit, so that groups with a reachable follower do not wait for others.
-    begin(target, Method::RAFT_SNAPSHOT_BEGIN, vote, 0).await?;
-    let pairs = target.network.sent.begin(target.group);
+    begin(target, Method::RAFT_SNAPSHOT_BEGIN, vote, 0).await.map_err(|error| rpc_error(&error))?;
+    let sent = &target.network.sent;
+    let pairs = sent.begin(target.group);
     // The semaphore is never closed.
     let permit = target.network.snapshot_permits.acquire().await;
     target.network.snapshots_sent.fetch_add(1, Ordering::Relaxed);
     let started_at = Instant::now();
-    let offered = measure_and_offer(target, vote, state.clone(), &pairs).await;
-    let (transfer, stream) = match offered {
-        Ok(offered) => offered,
-        Err(error) => {
-            drop((permit, state, pairs));
-            sleep(READ_AGAIN_AFTER.max(started_at.elapsed())).await;
-            return Err(error);
-        }
-    };
-    let mut blocks = BlockSender { target, transfer, sent_bytes: 0 };
-    match stream {
-        Some(stream) => blocks.send_stream(stream, &pairs).await?,
-        None => drop(blocks.send_rows(new_encoder(state.clone()).await?, &pairs).await?),
-    }
-    drop(state);
+    let transferred = offer_and_transfer(target, vote, state, &pairs).await;
     drop(permit);
-    let end = SnapshotEnd { group: target.group, transfer };
-    let answer = call(target, Method::RAFT_SNAPSHOT_END, vec![end.to_bytes()], END).await?;
-    tracing::info!(group = target.group.0, peer = target.peer.0, bytes = blocks.sent_bytes, "sent a snapshot");
-    let VoteRecord(vote) = decode(&answer)?;
-    Ok(SnapshotResponse::new(vote))
+    let installed = match transferred {
+        Ok((transfer, bytes)) => end(target, transfer, bytes).await,
+        Err(failure) => Err(failure),
+    };
+    let error = match installed {
+        Ok(vote) => {
+            sent.record_install(target.group, target.peer);
+            return Ok(SnapshotResponse::new(vote));
+        }
+        Err(Failure::Read(error)) => {
+            tracing::warn!(group = target.group.0, %error, "could not read a snapshot for a member that needs it");
+            error
+        }
+        Err(Failure::Offer(error)) => {
+            if error.kind() == ErrorKind::Full {
+                warn_of_lacking_space(target, &error);
+                sent.record_refused_offer(target.group, target.peer);
+            }
+            error
+        }
+        Err(Failure::Transfer(error)) => match error.kind() {
+            ErrorKind::Full => {
+                warn_of_lacking_space(target, &error);
+                sent.record_overflow(target.group, target.peer);
+                error
+            }
+            ErrorKind::Corrupt => error,
+            // The follower has restarted or was cut off, so the next attempt may well succeed.
+            _ => return Err(rpc_error(&error).into()),
+        },
+    };
+    drop(pairs);
+    sleep(READ_AGAIN_AFTER.max(started_at.elapsed())).await;
+    // This is used for failures of this node too. openraft then tries again, and does not stop the leader.
+    Err(Unreachable::new(&error).into())
 }
 
-/// Offers the snapshot, and returns the number of its transfer, with its stream if it is streamed. Otherwise it is read
-/// first to measure it.
-async fn measure_and_offer(
+fn warn_of_lacking_space(target: &PeerGroup, error: &Error) {
+    tracing::warn!(
+        group = target.group.0,
+        peer = target.peer.0,
+        %error,
+        "a disk has too little space for its replica of a group: free space on it, or drain it"
+    );
+}
+
+/// Sends all bytes of the state. Returns the number of the transfer, and its size.
+async fn offer_and_transfer(
     target: &PeerGroup,
     vote: Vote,
     state: Arc<GroupState>,
     pairs: &AtomicU64,
-) -> Result<(u64, Option<SnapshotStream>)> {
-    let planned = state.clone();
-    let stream = read(move || SnapshotStream::plan(&planned)).await?;
-    let (method, file_bytes) = match &stream {
-        Some(stream) => (Method::RAFT_SNAPSHOT_STREAM, stream.stored_bytes),
-        None => (Method::RAFT_SNAPSHOT_BEGIN, measure(state, pairs).await?),
+) -> Result<(u64, u64)> {
+    let stream = plan_stream(&state).await?;
+    let sent = &target.network.sent;
+    let (method, offered_bytes) = match &stream {
+        None => (Method::RAFT_SNAPSHOT_BEGIN, BlockSender::counting().send_state(&state, None, pairs).await?),
+        Some(stream) => {
+            let bytes = match sent.stream_size(target.group, target.peer) {
+                StreamSize::Estimate => stream.stored_bytes,
+                StreamSize::Measured(bytes) => bytes,
+                StreamSize::ToBeMeasured => {
+                    let bytes = BlockSender::counting().send_state(&state, plan_stream(&state).await?, pairs).await?;
+                    sent.record_measurement(target.group, target.peer, bytes);
+                    bytes
+                }
+            };
+            (Method::RAFT_SNAPSHOT_STREAM, bytes)
+        }
     };
-    let end = Instant::now() + RETRY_TIME_MAX;
+    let transfer = offer(target, method, vote, offered_bytes).await?;
+    let blocks = BlockSender { receiver: Some((target, transfer)), sent_bytes: 0 };
+    Ok((transfer, blocks.send_state(&state, stream, pairs).await?))
+}
+
+/// Offers a snapshot until it is accepted or the time is up, and returns the number of its transfer.
+async fn offer(target: &PeerGroup, method: Method, vote: Vote, bytes: u64) -> Result<u64> {
+    let deadline = Instant::now() + RETRY_TIME_MAX;
     loop {
-        match begin(target, method, vote, file_bytes).await {
-            Ok(transfer) => return Ok((transfer, stream)),
-            Err(error) if Instant::now() >= end => return Err(error),
+        match begin(target, method, vote, bytes).await {
+            Ok(transfer) => return Ok(transfer),
+            Err(error) if Instant::now() >= deadline => return Err(Failure::Offer(error)),
             Err(_) => sleep(RETRY_PAUSE).await,
         }
     }
 }
 
-async fn measure(state: Arc<GroupState>, pairs: &AtomicU64) -> Result<u64> {
-    let (mut encoder, mut piece) = read_next(new_encoder(state).await?).await?;
-    let mut file_bytes = 0;
-    while let Some(bytes) = piece {
-        file_bytes += bytes.len() as u64;
-        pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
-        (encoder, piece) = read_next(encoder).await?;
-    }
-    Ok(file_bytes)
+/// Offers a snapshot once, and returns the number of the transfer. If `file_bytes` is 0, only asks whether a snapshot
+/// would be accepted.
+async fn begin(target: &PeerGroup, method: Method, vote: Vote, file_bytes: u64) -> Result<u64, Error> {
+    let begin = SnapshotBegin { group: target.group, vote, file_bytes };
+    let answer = target.network.peers.call(target.peer, method, vec![begin.to_bytes()], BLOCK.call).await?;
+    Ok(SnapshotBegun::from_bytes(&answer)?.0)
 }
 
-/// Offers a snapshot, and returns the number of the transfer. If `file_bytes` is 0, only asks whether a snapshot would
-/// be accepted.
-async fn begin(target: &PeerGroup, method: Method, vote: Vote, file_bytes: u64) -> Result<u64> {
-    let begin = SnapshotBegin { group: target.group, vote, file_bytes };
-    let response = target.call(method, vec![begin.to_bytes()], BLOCK.call).await?;
-    let SnapshotBegun(transfer) = decode(&response)?;
-    Ok(transfer)
+/// Waits until the follower has installed the snapshot, and returns its vote.
+async fn end(target: &PeerGroup, transfer: u64, bytes: u64) -> Result<Vote> {
+    let end = SnapshotEnd { group: target.group, transfer };
+    let answer = call(target, Method::RAFT_SNAPSHOT_END, vec![end.to_bytes()], END).await?;
+    tracing::info!(group = target.group.0, peer = target.peer.0, bytes, "sent a snapshot");
+    Ok(VoteRecord::from_bytes(&answer).map_err(|error| Failure::Transfer(error.into()))?.0)
 }
 
 struct BlockSender<'a> {
-    target: &'a PeerGroup,
-    transfer: u64,
+    /// The follower, with the number of its transfer. Without one, the bytes are only counted.
+    receiver: Option<(&'a PeerGroup, u64)>,
     sent_bytes: u64,
 }
 
 impl BlockSender<'_> {
+    fn counting() -> Self {
+        Self { receiver: None, sent_bytes: 0 }
+    }
+
+    /// Sends the state as a stream if there is one, and otherwise as rows. Returns the number of bytes.
+    async fn send_state(
+        mut self,
+        state: &Arc<GroupState>,
+        stream: Option<SnapshotStream>,
+        pairs: &AtomicU64,
+    ) -> Result<u64> {
+        if let Some(stream) = stream {
+            self.send_stream(stream, pairs).await?;
+        } else {
+            let state = state.clone();
+            self.send_rows(read(move || SnapshotEncoder::new(state)).await?, pairs).await?;
+        }
+        Ok(self.sent_bytes)
+    }
+
     /// Sends all pieces, reading each while the one before is in flight. Returns the number of their pairs.
     async fn send_rows(&mut self, encoder: SnapshotEncoder, pairs: &AtomicU64) -> Result<u64> {
         let (mut encoder, mut piece) = read_next(encoder).await?;
@@ -206,8 +254,9 @@ impl BlockSender<'_> {
     }
 
     async fn send(&mut self, piece: Vec<u8>) -> Result<()> {
-        let Self { target, transfer, sent_bytes: offset } = *self;
+        let offset = self.sent_bytes;
         self.sent_bytes += piece.len() as u64;
+        let Some((target, transfer)) = self.receiver else { return Ok(()) };
         let block = SnapshotBlock { group: target.group, transfer, offset, bytes: Bytes::from(piece) };
         call(target, Method::RAFT_SNAPSHOT_BLOCK, block.to_payload(), BLOCK).await.map(drop)
     }
@@ -224,14 +273,15 @@ async fn call(target: &PeerGroup, method: Method, payload: Payload, limits: Limi
         match failure {
             Some(ErrorKind::OutcomeUnknown) if now < deadline => retry_until = Some(now + RETRY_TIME_MAX),
             Some(ErrorKind::Unavailable) if retry_until.is_some_and(|retry_until| now < retry_until) => {}
-            _ => return answer.map_err(|error| SendError::from(rpc_error(&error))),
+            _ => return answer.map_err(Failure::Transfer),
         }
         sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn new_encoder(state: Arc<GroupState>) -> Result<SnapshotEncoder> {
-    read(move || SnapshotEncoder::new(state)).await
+async fn plan_stream(state: &Arc<GroupState>) -> Result<Option<SnapshotStream>> {
+    let state = state.clone();
+    read(move || SnapshotStream::plan(&state)).await
 }
 
 /// Returns the encoder with its next piece.
@@ -247,17 +297,6 @@ fn read<T: Send + 'static>(
     async move {
         let panicked = |panic| Error::caused_by(ErrorKind::Internal, "read a snapshot", panic);
         let result = task.await.map_err(panicked).and_then(|result| Ok(result?));
-        result.map_err(|error| unreadable(&error))
+        result.map_err(Failure::Read)
     }
-}
-
-fn unreadable(error: &Error) -> SendError {
-    tracing::warn!(%error, "could not read a snapshot for a member that needs it");
-    unreachable(error)
-}
-
-/// Returns `Unreachable`, which is used for failures of this node too. openraft then waits and tries again, instead of
-/// stopping the leader because of one follower.
-fn unreachable(error: &Error) -> SendError {
-    Unreachable::new(error).into()
 }

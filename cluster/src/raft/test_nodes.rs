@@ -170,6 +170,12 @@ impl Nodes {
         self.disks[&node].database.set_sync_time(time);
     }
 
+    pub fn set_free_bytes(&self, node: NodeId, bytes: u64) {
+        let fs = &self.disks[&node].fs;
+        fs.set_capacity(fs.used_bytes() + bytes);
+        self.engine(node).disk().health().refresh().expect("measures");
+    }
+
     /// Gives a stopped node an empty disk.
     pub fn wipe(&mut self, node: NodeId) {
         self.disks.insert(node, Disk::new());
