@@ -78,7 +78,7 @@ impl GroupMover {
             // This node may become the leader of a group that another one leads at the moment.
             let is_quiet = due.is_empty() && !has_local_moves;
             join_all(due.into_iter().map(|group| self.advance_move(group, &placement))).await;
-            self.purge_for_emptied_voters(&placement).await;
+            self.purge_for_empty_members(&placement).await;
             full_since = self.is_full(self.parts.node).then(|| full_since.unwrap_or_else(Instant::now));
             if self.parts.metadata.clock().status().is_far_off() {
                 let local_host = host_of(self.parts.node, &placement);
@@ -105,17 +105,17 @@ impl GroupMover {
         }
     }
 
-    /// A voter whose database was replaced accepts no entries from before the last split, and gets a snapshot only if the
-    /// log lacks them. A quiet group would never purge its log by itself.
-    async fn purge_for_emptied_voters(&self, placement: &Placement) {
+    /// A new learner, or a voter whose database was replaced, accepts no entries from before the last split. It gets a
+    /// snapshot only if the log lacks them, and a quiet group would never purge its log by itself.
+    async fn purge_for_empty_members(&self, placement: &Placement) {
         let groups = self.parts.groups.all().into_iter().filter(|group| group.has_member_without_entries());
         let purges = groups.map(|group| {
             let floor = placement.keys_of(group.id()).floor();
-            async move { group.purge_through(floor, STEP_TIME_MAX).await }
+            async move { group.purge_for_new_members(floor, STEP_TIME_MAX).await }
         });
         let purges: Vec<_> = purges.collect();
         for error in join_all(purges).await.into_iter().filter_map(Result::err) {
-            tracing::debug!(%error, "cannot purge a log for a voter without entries yet");
+            tracing::debug!(%error, "cannot purge a log for a member without entries yet");
         }
     }
 
@@ -131,6 +131,7 @@ impl GroupMover {
         let step = async {
             let mut observed = self.observe_members(&group, placement);
             observed.progress = self.progress(&group, record, &observed.voters).await;
+            observed.lagging = observed.voters.iter().copied().filter(|voter| group.is_lagging(*voter)).collect();
             self.execute_step(&group, next_step(record, &observed), record, placement).await
         };
         match tokio::time::timeout(STEP_TIME_MAX, step).await {
@@ -156,8 +157,8 @@ impl GroupMover {
         progress
     }
 
-    /// Returns the current members of a group. It omits the progress of learners, which only decides how long to wait
-    /// for them.
+    /// Returns the current members of a group. It omits their progress, which only decides which step of a move
+    /// is next.
     fn observe_members(&self, group: &Group, placement: &Placement) -> ObservedMembers {
         let permanent_learners = self.permanent_learners(group, placement);
         let voters = group.voters();
@@ -168,6 +169,7 @@ impl GroupMover {
             voters,
             learners: group.learners(),
             down,
+            lagging: BTreeSet::new(),
             is_settled: group.members_are_settled(),
             pending_joint_voters: group.pending_joint_voters(),
             progress: BTreeMap::new(),
@@ -211,6 +213,7 @@ impl GroupMover {
                 group.voters().contains(&planned_leader)
                     && self.may_lead(planned_leader, placement)
                     && !self.is_full(planned_leader)
+                    && !group.is_rebuilding_member()
             };
             (is_due && is_eligible() && group.entries_behind(planned_leader) == Some(0))
                 .then_some((group, planned_leader))
@@ -273,9 +276,9 @@ impl GroupMover {
         if step != Step::Nothing && !matches!(step, Step::Wait(_)) && group.majority_is_up() {
             tracing::info!(group = group.id().0, ?step, "moving a group");
         }
-        if matches!(step, Step::AddLearner(_) | Step::Wait(_)) {
+        if matches!(step, Step::AddLearner(_)) {
             // New members accept no entries from before the last split, so they have to get a snapshot.
-            group.purge_through(placement.keys_of(group.id()).floor(), STEP_TIME_MAX).await?;
+            group.purge_for_new_members(placement.keys_of(group.id()).floor(), STEP_TIME_MAX).await?;
         }
         let all_learners = || {
             let mut learners = self.permanent_learners(group, placement);

@@ -35,9 +35,21 @@ pub fn next_targets<'a>(
     };
     let stalled: BTreeSet<GroupId> =
         placement.groups.values().filter(|record| is_stalled(record)).map(|record| record.group).collect();
+    // A repair replaces a voter that is down. It does not wait for other moves, which may take hours for large groups.
+    let is_repair = |record: &GroupRecord, target: &[NodeId]| {
+        record.voters.iter().any(|voter| down.contains(voter) && !target.contains(voter))
+    };
+    let repairing = placement.groups.values().filter(|record| is_repair(record, &record.target));
+    let mut repairs: BTreeSet<GroupId> = repairing.map(|record| record.group).collect();
+    let mut due: Vec<(&GroupRecord, &Vec<NodeId>)> = planned
+        .iter()
+        .filter_map(|(group, target)| Some((placement.groups.get(group)?, target)))
+        .filter(|(record, target)| record.target != **target)
+        .collect();
+    due.sort_by_key(|(record, target)| !is_repair(record, target));
     let mut next = Vec::new();
-    for (group, target) in planned {
-        let Some(record) = placement.groups.get(group).filter(|record| record.target != *target) else { continue };
+    for (record, target) in due {
+        let group = &record.group;
         // The plan still includes a node that went down a moment ago, until it counts as gone. Do not move a group
         // there.
         if target.iter().any(|node| !record.target.contains(node) && down.contains(node)) {
@@ -45,12 +57,19 @@ pub fn next_targets<'a>(
         }
         let hosts = hosts_of(record, target);
         // The move of a group without a majority may never end, so it holds up only other such groups.
-        let counted = || moves.iter().filter(|(other, _)| stalled.contains(group) || !stalled.contains(other));
+        let is_counted = |other: &GroupId| {
+            (stalled.contains(group) || !stalled.contains(other))
+                && (!is_repair(record, target) || repairs.contains(other))
+        };
+        let counted = || moves.iter().filter(|(other, _)| is_counted(other));
         let is_at_limit = |host: &HostId| counted().filter(|(_, others)| others.contains(host)).count() >= MOVES_MAX;
         if record.is_settled() && (counted().count() >= cluster_moves_max || hosts.iter().any(is_at_limit)) {
             continue;
         }
         moves.insert(*group, hosts);
+        if is_repair(record, target) {
+            repairs.insert(*group);
+        }
         next.push((record, target.clone()));
     }
     next
@@ -149,6 +168,24 @@ mod tests {
             cluster.plan([1, 3, 5], [3, 4, 5]);
         }
         assert_eq!(cluster.round(), [6, 7, 8, 9]);
+    }
+
+    #[test]
+    fn repairs_do_not_wait_for_other_moves() {
+        let mut cluster = Cluster::new(8);
+        for _ in 0..6 {
+            cluster.plan([2, 3, 4], [2, 3, 8]);
+        }
+        assert_eq!(cluster.round(), [1, 2, 3, 4]);
+        cluster.down.insert(NodeId(1));
+        for _ in 0..5 {
+            cluster.plan([1, 2, 3], [2, 3, 5]);
+        }
+        assert_eq!(cluster.round(), [7, 8, 9, 10]);
+        for group in [1, 2, 3, 4, 7].map(GroupId) {
+            cluster.placement.groups.get_mut(&group).unwrap().voters = cluster.planned[&group].clone();
+        }
+        assert_eq!(cluster.round(), [11], "the other moves wait for the repairs");
     }
 
     #[test]

@@ -13,9 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::id::NodeId;
 use crate::metadata::membership::GroupRecord;
 use crate::metadata::membership::groups::majority;
-
-/// A learner that is at most this many entries behind has caught up, because one message brings the rest.
-const ENTRIES_BEHIND_MAX: u64 = 512;
+use crate::raft::ENTRIES_BEHIND_MAX;
 
 /// The state of a group as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +23,8 @@ pub struct ObservedMembers {
     pub learners: BTreeSet<NodeId>,
     /// The voters that do not answer.
     pub down: BTreeSet<NodeId>,
+    /// The voters that lack too many entries to take over, or accept none.
+    pub lagging: BTreeSet<NodeId>,
     /// No change of members is in progress.
     pub is_settled: bool,
     /// The voters after a change, if only its joint membership was committed because the node that requested it is
@@ -51,7 +51,7 @@ pub enum Step {
     Nothing,
     AddLearner(NodeId),
     RemoveLearner(NodeId),
-    /// Wait for a learner that has not caught up, or for a voter without which the target has no majority.
+    /// Wait for a learner that has not caught up, or for a voter that the target needs as its leader or for its majority.
     Wait(NodeId),
     ChangeVoters(BTreeSet<NodeId>),
     /// This node will lose its vote, so a node that keeps its vote takes over.
@@ -88,15 +88,12 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
             return Step::Wait(*node);
         }
         if !target.contains(&observed.leader) {
-            // Leadership goes to a target node that is already a voter, and is up. If there is none, the first change
-            // makes the new nodes voters.
-            return match target.intersection(&observed.voters).find(|node| !observed.down.contains(node)) {
-                Some(successor) => Step::TransferLeader(*successor),
-                None => Step::ChangeVoters(observed.voters.union(&target).copied().collect()),
-            };
+            return step_of_leaving_leader(&target, observed);
         }
         return Step::ChangeVoters(target);
     }
+    // Until now, the learner of a former target had to follow the group: after a split that it has missed, its disk could not
+    // open the new group.
     if let Some(node) = observed.learners.iter().find(|node| !wanted.contains(node)) {
         return Step::RemoveLearner(*node);
     }
@@ -105,6 +102,23 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
         return Step::Record(GroupRecord { voters: record.target.clone(), ..record.clone() });
     }
     Step::Nothing
+}
+
+/// Leadership goes to a voter that stays, and can take over at once. A handover to any other would fail again and again, and
+/// each election would stop the group and restart that voter's snapshot. If there is no such voter, the first change makes
+/// the new nodes voters.
+fn step_of_leaving_leader(target: &BTreeSet<NodeId>, observed: &ObservedMembers) -> Step {
+    let mut staying = target.intersection(&observed.voters).filter(|node| !observed.down.contains(node));
+    if let Some(successor) = staying.clone().find(|node| !observed.lagging.contains(node)) {
+        return Step::TransferLeader(*successor);
+    }
+    // With a common voter, the union is safe only if two of three voters are replaced.
+    let is_union_safe =
+        observed.voters.len() == 3 && target.len() == 3 && target.difference(&observed.voters).count() == 2;
+    match staying.next() {
+        Some(lagging) if !is_union_safe => Step::Wait(*lagging),
+        _ => Step::ChangeVoters(observed.voters.union(target).copied().collect()),
+    }
 }
 
 /// Returns whether some of the voters have taken over the group. On the way to a target, the voters never get fewer. If
@@ -138,21 +152,27 @@ mod tests {
         GroupRecord { target: list(target), step: 4, ..GroupRecord::settled(GroupId(3), list(voters)) }
     }
 
+    /// Returns a group in which all voters work, and which has no learners.
+    fn settled(leader: u64, voters: &[u64]) -> ObservedMembers {
+        ObservedMembers {
+            leader: NodeId(leader),
+            voters: nodes(voters),
+            learners: BTreeSet::new(),
+            down: BTreeSet::new(),
+            lagging: BTreeSet::new(),
+            is_settled: true,
+            pending_joint_voters: None,
+            progress: BTreeMap::new(),
+            permanent_learners: BTreeSet::new(),
+            is_splitting: false,
+        }
+    }
+
     /// Moves the group until nothing is left to do, as openraft would. Returns the steps as text.
     fn carry(record: GroupRecord, leader: u64, audience: &[u64]) -> (Vec<String>, GroupRecord, ObservedMembers) {
         let mut record = record;
         let voters = record.voters.iter().copied().collect();
-        let mut observed = ObservedMembers {
-            leader: NodeId(leader),
-            voters,
-            learners: BTreeSet::new(),
-            down: BTreeSet::new(),
-            is_settled: true,
-            pending_joint_voters: None,
-            progress: BTreeMap::new(),
-            permanent_learners: nodes(audience),
-            is_splitting: false,
-        };
+        let mut observed = ObservedMembers { voters, permanent_learners: nodes(audience), ..settled(leader, &[]) };
         let mut steps = Vec::new();
         for _ in 0..50 {
             let step = next_step(&record, &observed);
@@ -207,17 +227,7 @@ mod tests {
 
     #[test]
     fn the_record_of_a_group_that_was_taken_over_follows_it() {
-        let observed = |voters: &[u64]| ObservedMembers {
-            leader: NodeId(2),
-            voters: nodes(voters),
-            learners: nodes(&[]),
-            down: BTreeSet::new(),
-            is_settled: true,
-            pending_joint_voters: None,
-            progress: BTreeMap::new(),
-            permanent_learners: nodes(&[]),
-            is_splitting: false,
-        };
+        let observed = |voters: &[u64]| settled(2, voters);
         for target in [&[1, 2, 3][..], &[1, 3, 4], &[4, 5, 6]] {
             let taken = Step::Record(GroupRecord {
                 voters: vec![NodeId(2)],
@@ -245,17 +255,7 @@ mod tests {
     #[test]
     fn voters_that_are_down_neither_get_the_leadership_nor_become_a_majority() {
         let step = |target: &[u64], down: &[u64]| {
-            let observed = ObservedMembers {
-                leader: NodeId(5),
-                voters: nodes(&[1, 2, 3, 4, 5]),
-                learners: nodes(&[]),
-                down: nodes(down),
-                is_settled: true,
-                pending_joint_voters: None,
-                progress: BTreeMap::new(),
-                permanent_learners: nodes(&[]),
-                is_splitting: false,
-            };
+            let observed = ObservedMembers { down: nodes(down), ..settled(5, &[1, 2, 3, 4, 5]) };
             next_step(&record(&[1, 2, 3, 4, 5], target), &observed)
         };
         assert_eq!(step(&[1, 3, 4], &[1, 2]), Step::TransferLeader(NodeId(3)));
@@ -263,15 +263,37 @@ mod tests {
         assert_eq!(step(&[1, 3, 5], &[1, 3]), Step::Wait(NodeId(1)));
     }
 
+    #[test]
+    fn a_voter_that_lags_does_not_get_the_leadership() {
+        let step = |target: &[u64], lagging: &[u64]| {
+            let learners = &nodes(target) - &nodes(&[1, 2, 3]);
+            let caught_up = LearnerProgress { entries_behind: Some(0), has_bytes: true };
+            let progress = learners.iter().map(|node| (*node, caught_up)).collect();
+            let observed = ObservedMembers { learners, progress, lagging: nodes(lagging), ..settled(1, &[1, 2, 3]) };
+            next_step(&record(&[1, 2, 3], target), &observed)
+        };
+        assert_eq!(step(&[2, 3, 4], &[2]), Step::TransferLeader(NodeId(3)));
+        assert_eq!(step(&[2, 3, 4], &[2, 3]), Step::Wait(NodeId(2)));
+        assert_eq!(step(&[3, 4, 5], &[3]), Step::ChangeVoters(nodes(&[1, 2, 3, 4, 5])));
+    }
+
     /// Host 1 has the nodes 10 to 19, and so on.
     #[test]
     fn no_step_between_safe_placements_makes_one_host_indispensable() {
-        let sets: [&[u64]; 5] =
-            [&[10, 20, 30], &[11, 21, 31], &[10, 11, 20, 21, 30], &[12, 13, 22, 32, 33], &[10, 21, 30, 31, 40]];
+        let sets: [&[u64]; 7] = [
+            &[10, 20, 30],
+            &[11, 21, 31],
+            &[11, 21, 30],
+            &[10, 11, 20, 21, 30],
+            &[12, 13, 22, 32, 33],
+            &[10, 21, 30, 31, 40],
+            &[12, 13, 21, 22, 30],
+        ];
         for from in sets {
             for to in sets {
                 let mut observed = carry(record(from, from), from[0], &[]).2;
                 observed.learners = &nodes(to) - &nodes(from);
+                observed.lagging = nodes(&from[1..]);
                 let caught_up = LearnerProgress { entries_behind: Some(0), has_bytes: true };
                 observed.progress = nodes(to).into_iter().map(|node| (node, caught_up)).collect();
                 let Step::ChangeVoters(voters) = next_step(&record(from, to), &observed) else { continue };
@@ -291,6 +313,7 @@ mod tests {
             for to in sets {
                 let mut observed = carry(record(from, from), from[0], &[]).2;
                 observed.learners = &nodes(to) - &nodes(from);
+                observed.lagging = nodes(&from[1..]);
                 let caught_up = LearnerProgress { entries_behind: Some(0), has_bytes: true };
                 observed.progress = nodes(to).into_iter().map(|node| (node, caught_up)).collect();
                 let Step::ChangeVoters(voters) = next_step(&record(from, to), &observed) else { continue };
@@ -332,17 +355,7 @@ mod tests {
     #[test]
     fn nothing_is_done_while_a_change_is_under_way() {
         let record = record(&[1], &[1, 2, 3]);
-        let observed = ObservedMembers {
-            leader: NodeId(1),
-            voters: nodes(&[1]),
-            learners: nodes(&[]),
-            down: BTreeSet::new(),
-            is_settled: false,
-            pending_joint_voters: None,
-            progress: BTreeMap::new(),
-            permanent_learners: nodes(&[]),
-            is_splitting: false,
-        };
+        let observed = ObservedMembers { is_settled: false, ..settled(1, &[1]) };
         assert_eq!(next_step(&record, &observed), Step::Nothing);
         // The node that began the change is gone, and nobody else would finish it.
         let observed = ObservedMembers { pending_joint_voters: Some(nodes(&[2, 3])), ..observed };
