@@ -135,6 +135,25 @@ async fn machines_that_have_both_continued_alone_stay_apart_and_raise_an_alarm()
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_machine_continues_alone_after_one_of_its_two_disks_was_removed() {
+    let mut fleet = block_in_place(|| Fleet::bootstrap_on_loopback(TWO_DISKS));
+    let first = User::create(&fleet).await;
+    let stored = first.store_each_size(0).await;
+    block_in_place(|| fleet.join());
+    until_mirrored(&fleet).await;
+    let change_disk = |command| block_in_place(|| fleet.members[0].admin(&["node", command, "3"]));
+    change_disk("drain").unwrap();
+    until("the disk is removed", async || change_disk("remove").is_ok()).await;
+    until_status(&fleet.members[1], "the disk is closed", |status| status["drives"][1].is_null()).await;
+    until_mirrored(&fleet).await;
+
+    block_in_place(|| fleet.members[0].kill());
+    until_incomplete(&fleet.members[1]).await;
+    continue_alone(&fleet.members[1]);
+    first.through(&fleet.members[1]).verify(&stored).await;
+}
+
 fn continue_alone(member: &Member) {
     let output = block_in_place(|| member.recover_survivor(ACCEPT_RISK));
     assert!(output.status.success(), "machine {}: {}", member.number, error_of(&output));

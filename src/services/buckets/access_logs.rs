@@ -132,11 +132,11 @@ impl AccessLogService {
         self.buffer.lock().add(bucket, day, record);
     }
 
-    /// Delivers records once they are `delay` old, and the rest at shutdown. `region` is the region of buckets without
-    /// a location.
-    pub async fn run(self, region: String, delay: Duration, stop: CancellationToken) {
+    /// Delivers records once they are as old as `delay` says, and the rest at shutdown. `region` is the region of buckets
+    /// without a location.
+    pub async fn run(self, region: String, delay: impl Fn() -> Duration, stop: CancellationToken) {
         while stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_some() {
-            self.deliver(&region, delay).await;
+            self.deliver(&region, delay()).await;
         }
         self.deliver_all(&region).await;
     }

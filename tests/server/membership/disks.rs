@@ -412,6 +412,31 @@ async fn a_disk_is_replaced_and_the_old_node_leaves() {
     wait("the host forgets it", || !std::fs::read_to_string(&file).unwrap().contains("given_up"));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_disk_of_the_only_machine_is_removed_and_unmounted_without_a_restart() {
+    let directory = TempDir::new().unwrap();
+    let mut place = Place::new(&directory, &["a", "b", "c", "d"]);
+    let node = place.start();
+    wait_until_safe(&node);
+    let users = Users::create(&node).await;
+    users.put(&node, "before").await;
+    node.admin_ok(&["node", "drain", "1"]);
+    wait("it is removed", || node.admin(&["node", "remove", "1"]).status.success());
+    node.wait_until("it is closed", &["status"], |status| status["drives"].as_array().unwrap().len() == 3);
+    let removed = place.data_dirs.remove(0);
+    let is_in_removed =
+        |entry: std::fs::DirEntry| std::fs::read_link(entry.path()).is_ok_and(|file| file.starts_with(&removed));
+    let descriptors = format!("/proc/{}/fd", node.id());
+    wait("none of its files is open", || !std::fs::read_dir(&descriptors).unwrap().flatten().any(is_in_removed));
+    users.put(&node, "after").await;
+    assert_eq!(node.terminate().code(), Some(0));
+
+    let node = place.start();
+    users.verify(&node, "before").await;
+    users.verify(&node, "after").await;
+    assert_eq!(node.admin_json(&["status"])["failures"], serde_json::json!([]));
+}
+
 #[test]
 fn a_new_disk_joins_where_one_was_removed_while_the_machine_was_off() {
     let directory = TempDir::new().unwrap();
@@ -501,6 +526,15 @@ async fn three_hosts_of_two_disks_lose_one() {
         users.verify(node, "before").await;
         users.verify(node, "without").await;
     }
+
+    // The disk that handles the requests of a machine is removed while its process keeps running.
+    let serving = third.admin_json(&["status"])["node"].to_string();
+    first.admin_ok(&["node", "drain", &serving]);
+    wait("it is removed", || first.admin(&["node", "remove", &serving]).status.success());
+    third.wait_until("it is closed", &["status"], |status| status["drives"].as_array().unwrap().len() == 1);
+    users.put(&third, "after").await;
+    users.verify(&third, "before").await;
+    assert_eq!(third.admin_json(&["status"])["failures"], serde_json::json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,6 +9,7 @@
 mod split_brain;
 mod takeovers;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -390,11 +391,13 @@ impl Host {
         Ok(())
     }
 
-    /// Until `stop`, marks disks as failed as long as another disk works, and keeps the host's files on all disks.
+    /// Until `stop`, marks disks as failed and closes removed ones as long as another disk works, and keeps the host's
+    /// files on all disks.
     pub async fn watch(self, stop: CancellationToken) {
         let mut saved_file = None;
         let mut writing: Option<Task<()>> = None;
         loop {
+            self.close_removed_disks();
             let in_use = self.parts.roster.in_use();
             let working: Vec<&LocalNode> =
                 in_use.iter().map(Arc::as_ref).filter(|node| node.failure().is_none()).collect();
@@ -412,6 +415,46 @@ impl Host {
             if stop.run_until_cancelled(timeout(pause, first_failure(&working))).await.is_none() {
                 return;
             }
+        }
+    }
+
+    /// Returns the disks of this machine that were removed from the cluster. All disks are asked, because a removed one may
+    /// never get the record of its removal.
+    pub fn removed_disks(&self) -> BTreeSet<NodeId> {
+        let running = self.parts.roster.all();
+        let known = self.directories.disks.iter().map(|disk| NodeId(disk.node));
+        let mut removed: BTreeSet<NodeId> = known.chain(running.iter().map(|node| node.number())).collect();
+        removed.extend(&self.directories.declared_lost);
+        let placements: Vec<_> = running.iter().map(|node| node.cluster.placement()).collect();
+        removed.retain(|node| {
+            let mut records = placements.iter().filter_map(|placement| placement.nodes.get(node));
+            records.any(|record| record.state == NodeState::Removed)
+        });
+        removed
+    }
+
+    /// Other machines refuse the calls of a removed disk, so it must neither handle requests nor gossip for this machine. A
+    /// disk that is still starting stops by itself.
+    fn close_removed_disks(&self) {
+        let numbers = self.removed_disks();
+        let ready = self.parts.roster.in_use().into_iter().filter(|node| node.is_ready());
+        let (removed, members): (Vec<_>, Vec<_>) = ready.partition(|node| numbers.contains(&node.number()));
+        if removed.is_empty() || members.iter().all(|node| node.failure().is_some()) {
+            return;
+        }
+        for node in removed {
+            let file = self.host_file();
+            if !self.parts.roster.remove(&node) {
+                continue;
+            }
+            let disk = node.data_dir.display().to_string();
+            tracing::info!(node = node.number().0, disk, "a disk was removed from the cluster, and is closed");
+            // With its old host file, a start would count the disk as a member again.
+            let data_dir = node.data_dir.clone();
+            spawn_blocking(move || save_on_all_disks(file, None, &[data_dir]));
+            let nodes = self.parts.nodes.clone();
+            nodes.close(node.number());
+            spawn(async move { node.stop(&nodes).await });
         }
     }
 
@@ -457,8 +500,9 @@ impl Host {
                 disks.push(known.clone());
             }
         }
-        disks.retain(|disk| !is_removed(first, NodeId(disk.node)));
-        let declared_lost = self.directories.declared_lost.iter().copied().filter(|node| !is_removed(first, *node));
+        let removed = self.removed_disks();
+        disks.retain(|disk| !removed.contains(&NodeId(disk.node)));
+        let declared_lost = self.directories.declared_lost.difference(&removed).copied();
         let recorded = nodes.iter().find_map(|node| node.host());
         let host = self.directories.host.or(recorded).unwrap_or(HostId::from_first_node(first.number()));
         Some(HostFile::new(host, disks, declared_lost))

@@ -48,6 +48,7 @@ use crate::disks::master_key::MasterKeyFollower;
 use crate::disks::peers::{self, OpenPeers};
 use crate::disks::registration::{Registration, Renewal};
 use crate::disks::remotes;
+use crate::disks::roster::Roster;
 use crate::disks::roster::idle::with_disk_fault;
 use crate::recovery::copies;
 use crate::startup::identity::{EstablishedIdentity, PeerFiles};
@@ -128,10 +129,17 @@ pub struct StartingNode {
     registration: Registration,
     mirror: MirrorSender,
     drive_sync: DriveSyncJob,
-    /// Region and delay of the access logs of buckets.
-    access_log_options: (String, Duration),
+    access_log_options: AccessLogOptions,
     webhooks: Arc<Webhooks>,
     key_follower: MasterKeyFollower,
+}
+
+/// How the access logs of buckets are delivered.
+#[derive(Clone)]
+struct AccessLogOptions {
+    region: String,
+    delay: Duration,
+    roster: Roster,
 }
 
 impl StartingNode {
@@ -172,10 +180,17 @@ impl StartingNode {
             jobs.spawn_finite("full spaces", services.shares.clone(), |shares, stop| shares.announce_full_spaces(stop));
             let events = (services.read_events.clone(), webhooks);
             jobs.spawn("read events", events, |(events, webhooks), stop| events.run(webhooks, stop));
-            let access_log_options = (services.access_logs.clone(), access_log_options);
-            jobs.spawn("access logs", access_log_options, |(access_log_options, (region, delay)), stop| {
-                access_log_options.run(region, delay, stop)
-            });
+            let number = node.number();
+            jobs.spawn(
+                "access logs",
+                (services.access_logs.clone(), access_log_options),
+                move |(logs, options), stop| {
+                    let AccessLogOptions { region, delay, roster } = options;
+                    // A node that has handed the requests to another one gets no further records, and may soon be removed.
+                    let is_serving = move || roster.serving().is_some_and(|serving| serving.number() == number);
+                    logs.run(region, move || if is_serving() { delay } else { Duration::ZERO }, stop)
+                },
+            );
             jobs.spawn_finite("oidc check", services.single_sign_on.clone(), |oidc, stop| oidc.run(stop));
             if let Some(ldap) = services.ldap.clone() {
                 jobs.spawn("ldap check", ldap, |ldap, stop| ldap.run(stop));
@@ -285,7 +300,11 @@ impl LocalNode {
         let regions = RegionApi::new(known_regions, peering.clone(), receiver.clone(), &|bound| plan.for_peers(bound))?;
         let comparison = RegionComparison::new(cluster.metadata(), Arc::new(region_client.clone()));
         let region = options::s3(&parts.config).region;
-        let access_log_options = (region.clone(), parts.config.s3.access_log_delay);
+        let access_log_options = AccessLogOptions {
+            region: region.clone(),
+            delay: parts.config.s3.access_log_delay,
+            roster: parts.roster.clone(),
+        };
         let webhooks = Webhooks::new(
             options::target_endpoints(&parts.config),
             parts.config.notifications.ca.as_deref(),
@@ -373,6 +392,11 @@ impl LocalNode {
     pub fn is_draining(&self) -> bool {
         let placement = self.cluster.placement();
         placement.nodes.get(&self.number()).is_some_and(|record| record.state == NodeState::Draining)
+    }
+
+    /// Returns whether the node is being drained, or has been removed.
+    pub fn is_leaving(&self) -> bool {
+        self.cluster.placement().nodes.get(&self.number()).is_some_and(|record| record.state != NodeState::Active)
     }
 
     /// Returns `false` once the node was marked failed.

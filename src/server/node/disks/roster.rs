@@ -1,7 +1,7 @@
 //! The nodes of this process in the order of their start, and the directories that are not in use.
 //!
 //! This module chooses the node that handles a request. Any node can, so it prefers one whose disk works, answers in
-//! time and has free space. An SSD comes first, because reads wait for the replicas on the node that handles them.
+//! time, has free space and is not being drained. An SSD comes first, because reads wait for the replicas on the node that handles them.
 
 pub mod idle;
 
@@ -92,11 +92,14 @@ impl Roster {
         let mut working = inner.nodes.iter().filter(works);
         let mut intact = working.clone().filter(|node| node.is_ready() && node.has_complete_database());
         let mut responsive = intact.clone().filter(|node| !node.is_slow());
-        let writable = responsive.clone().find(|node| node.takes_objects());
+        let mut writable = responsive.clone().filter(|node| node.takes_objects());
+        // A drained disk is about to be removed, which would end its requests.
+        let mut staying = writable.clone().filter(|node| !node.is_leaving());
+        let first = staying.clone().next();
         // Most stores have no fast disks, so they skip the search for one.
-        let has_fast = writable.is_some_and(|node| !node.cluster.placement().roles.is_empty());
-        let fast = has_fast.then(|| responsive.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
-        let best = fast.flatten().or(writable).or_else(|| responsive.next()).or_else(|| intact.next());
+        let has_fast = first.is_some_and(|node| !node.cluster.placement().roles.is_empty());
+        let fast = if has_fast { staying.find(|node| node.cluster.is_fast()) } else { None };
+        let best = fast.or(first).or_else(|| writable.next()).or_else(|| responsive.next()).or_else(|| intact.next());
         let best = best.or_else(|| working.clone().find(|node| node.is_ready())).or_else(|| working.next());
         best.or_else(|| inner.nodes.iter().find(|node| node.is_in_use())).or(inner.nodes.first()).cloned()
     }

@@ -117,7 +117,7 @@ impl Survivor {
             return Ok(());
         }
         let reports = takeover::reports(disks).await;
-        let survival = match plan(&reports, &fenced, &state, disk_count(directories)) {
+        let survival = match plan(&reports, &fenced, &state, disk_count(directories, &BTreeSet::new())) {
             Ok(survival) => survival,
             Err(refusal) => {
                 tracing::warn!(why = %refusal, "no group is taken over from the other machine");
@@ -177,10 +177,11 @@ impl Survivor {
     }
 }
 
-/// Returns the number of this machine's disks, without those that the operator has declared lost.
-fn disk_count(directories: &Directories) -> usize {
-    let is_kept = |node: &u64| !directories.declared_lost.contains(&NodeId(*node));
-    directories.disks.iter().map(|disk| disk.node).filter(is_kept).count()
+/// Returns the number of this machine's disks, without those that the operator has declared lost, or has `removed`
+/// since the start.
+fn disk_count(directories: &Directories, removed: &BTreeSet<NodeId>) -> usize {
+    let is_kept = |node: &NodeId| !directories.declared_lost.contains(node) && !removed.contains(node);
+    directories.disks.iter().map(|disk| NodeId(disk.node)).filter(is_kept).count()
 }
 
 fn plan(reports: &[DiskReport], fenced: &BTreeSet<u64>, state: &FenceState, disk_count: usize) -> Result<Survival> {

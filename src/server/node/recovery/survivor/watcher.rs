@@ -148,7 +148,8 @@ impl Watcher {
         );
         let reports = takeover::running_reports(nodes).await?;
         let fenced: BTreeSet<u64> = others.iter().map(|other| other.0).collect();
-        let survival = plan(&reports, &fenced, &state, disk_count(self.host.directories()))?;
+        let survival =
+            plan(&reports, &fenced, &state, disk_count(self.host.directories(), &self.host.removed_disks()))?;
         ensure!(
             !survival.plan.takeovers.is_empty() || state.own.is_some(),
             "no group needs the other machine for its majority, so this machine works without this command"
@@ -184,7 +185,7 @@ impl Watcher {
             FenceStep::Lift(next) => (next, Some("the fence is lifted: the other machine has returned or was removed")),
         };
         ensure!(
-            2 * nodes.len() >= disk_count(self.host.directories()),
+            2 * nodes.len() >= disk_count(self.host.directories(), &self.host.removed_disks()),
             "one machine has continued alone, and the other can return only if at least half of the disks of each work"
         );
         self.save(nodes, &next).await?;
