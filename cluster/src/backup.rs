@@ -74,7 +74,7 @@ impl Packs {
     pub async fn next(&mut self, known: &HashSet<PackName>) -> Result<Option<NextPack>> {
         let (pack, inline) = loop {
             if let Some(user) = self.user {
-                self.backups.data.readers().renew_backup_lease(user.owner_key());
+                self.backups.renew_lease(user);
             }
             if let Some(cut) = &mut self.cut {
                 cut.keep_alive().await?;
@@ -288,6 +288,11 @@ impl Backups {
         let next_key = keys.after(last).map(|rest| rest.first);
         let rest = OwnerSpace::owners_between(first, last);
         Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key, cut: None })
+    }
+
+    /// Keeps the deleted blobs of a user for another minute, as every read of a backup does.
+    pub fn renew_lease(&self, user: UserId) {
+        self.data.readers().renew_backup_lease(user.owner_key());
     }
 
     /// Reads a range of the stored bytes. Fails with `NotFound` if they were freed since the record was read.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use anyhow::Result;
+use futures::{StreamExt, TryStreamExt, stream};
 use onggi_admin_wire::message::backup::blob_text;
 use onggi_metadata::backup::StoredRow;
 use onggi_metadata::contents::ReferencingRecord;
@@ -13,6 +14,7 @@ use onggi_metadata::id::{BlobId, OwnerKey, UploadId};
 use onggi_metadata::key::{self, BucketKey, BucketSpace, Key, OwnerSpace};
 use onggi_metadata::object::Content;
 
+use crate::JOBS;
 use crate::repository::Repository;
 
 /// What a content refers to.
@@ -32,7 +34,33 @@ impl Body {
     }
 }
 
-/// The references in the records of one user.
+/// What one record refers to.
+enum Reference {
+    /// A part of this upload is in this blob.
+    Part(Body, BlobId),
+    /// The content and the archived content of a restored version.
+    Restored(Body, Body),
+    Read(Vec<Body>),
+}
+
+impl Reference {
+    fn from_row(row: &StoredRow) -> Result<Option<Self>> {
+        let Some(owner) = OwnerSpace::owner_of(&row.key) else { return Ok(None) };
+        let Some(mut record) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(None) };
+        let is_restored = is_restored(&record);
+        let bodies: Vec<Body> =
+            record.contents().into_iter().filter_map(|(content, _)| Body::new(owner, content)).collect();
+        Ok(Some(match (key::parse(&row.key)?, bodies.as_slice()) {
+            (Key::Bucket(space, BucketKey::Part { upload, .. }), &[Body::Blob(blob)]) => {
+                Self::Part(Body::Parts(space, upload), blob)
+            }
+            (_, &[content, archived]) if is_restored => Self::Restored(content, archived),
+            _ => Self::Read(bodies),
+        }))
+    }
+}
+
+/// The references to the bodies of restored versions, and to their parts.
 #[derive(Default)]
 struct References {
     read: BTreeSet<Body>,
@@ -42,22 +70,6 @@ struct References {
 }
 
 impl References {
-    fn add(&mut self, row: &StoredRow) -> Result<()> {
-        let Some(owner) = OwnerSpace::owner_of(&row.key) else { return Ok(()) };
-        let Some(mut record) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(()) };
-        let is_restored = is_restored(&record);
-        let bodies: Vec<Body> =
-            record.contents().into_iter().filter_map(|(content, _)| Body::new(owner, content)).collect();
-        match (key::parse(&row.key)?, bodies.as_slice()) {
-            (Key::Bucket(space, BucketKey::Part { upload, .. }), &[Body::Blob(blob)]) => {
-                self.parts.entry(Body::Parts(space, upload)).or_default().push(blob);
-            }
-            (_, &[content, archived]) if is_restored => self.restored.push((content, archived)),
-            _ => self.read.extend(&bodies),
-        }
-        Ok(())
-    }
-
     fn names(&self, body: Body) -> Vec<String> {
         let name = |blob: &BlobId| blob_text(blob.without_volume());
         match body {
@@ -110,11 +122,42 @@ pub async fn unneeded_blobs(
     packs: &[String],
     unreadable: &HashSet<String>,
 ) -> Result<BTreeSet<String>> {
+    // The packs are read up to three times, because the references of all other records would not fit into memory.
     let mut references = References::default();
-    for pack in packs {
-        for row in repository.pack_rows(pack).await? {
-            references.add(&row)?;
+    visit_references(repository, packs, |reference| {
+        if let Reference::Restored(content, archived) = reference {
+            references.restored.push((content, archived));
+        }
+    })
+    .await?;
+    let mut bodies: BTreeSet<Body> = references.restored.iter().flat_map(|pair| <[Body; 2]>::from(*pair)).collect();
+    if bodies.iter().any(|body| matches!(body, Body::Parts(..))) {
+        visit_references(repository, packs, |reference| {
+            if let Reference::Part(upload, blob) = reference
+                && bodies.contains(&upload)
+            {
+                bodies.insert(Body::Blob(blob));
+            }
+        })
+        .await?;
+    }
+    visit_references(repository, packs, |reference| match reference {
+        Reference::Part(upload, blob) if bodies.contains(&Body::Blob(blob)) => {
+            references.parts.entry(upload).or_default().push(blob);
+        }
+        Reference::Read(read) => references.read.extend(read.into_iter().filter(|body| bodies.contains(body))),
+        Reference::Part(..) | Reference::Restored(..) => {}
+    })
+    .await?;
+    Ok(references.unneeded(unreadable))
+}
+
+async fn visit_references(repository: &Repository, packs: &[String], mut visit: impl FnMut(Reference)) -> Result<()> {
+    let mut pack_rows = stream::iter(packs).map(|pack| repository.pack_rows(pack)).buffered(JOBS);
+    while let Some(rows) = pack_rows.try_next().await? {
+        for row in &rows {
+            Reference::from_row(row)?.into_iter().for_each(&mut visit);
         }
     }
-    Ok(references.unneeded(unreadable))
+    Ok(())
 }

@@ -4,40 +4,44 @@
 //! Invariant: the owners to copy are taken from the backup's own accounts, so that no kind of owner can be left out.
 //! The accounts come last, because an object may be encrypted with a new version of a named key.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::atomic::Ordering;
+mod blobs;
+
+use std::cell::Cell;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use clap::Args;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{TryStreamExt, stream};
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use onggi_admin_wire::message::backup::{BackupSource, MissingRange, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
-use onggi_cli_support::https::{Broken, Refused, whole};
+use onggi_admin_wire::message::backup::{BackupSource, MissingRange, PACK_HEAD_BYTES};
+use onggi_cli_support::https::{Broken, whole};
 use onggi_cli_support::store::{PAUSES_S, is_retryable};
-use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob};
-use onggi_metadata::contents;
-use onggi_metadata::key::{self, BucketKey, Key};
-use onggi_metadata::object::Content;
+use onggi_metadata::backup::{LEVEL, Pack};
 use onggi_observability::recent::unix_ms;
 use onggi_types::format::Record;
 use parking_lot::Mutex;
 
+use crate::recent_blobs::RecentBlobs;
 use crate::repository::{
-    Damaged, FORMAT, FORMAT_WITH_MISSING_USERS, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe,
-    external_bodies_in, pieces, unfetched_buckets_in,
+    Damaged, FORMAT, FORMAT_WITH_MISSING_USERS, Owner, Snapshot, UserPacks, blobs_in, external_bodies_in,
+    unfetched_buckets_in,
 };
 use crate::{JOBS, Job, archived};
 
 /// The most passes. A pass is repeated if a blob was freed before it was copied. Each pass is shorter than the last,
 /// since less is left to copy.
 const PASSES_MAX: usize = 8;
-/// The error code of a response when too few disks of a blob are up.
-const UNAVAILABLE: &str = "Unavailable";
 const SILENCE_MAX: Duration = Duration::from_secs(120);
+/// The cluster keeps the deleted blobs of a user for a minute after the last request of a backup.
+const LEASE_RENEWAL: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 15 });
+/// A broken stream of packs has made progress if it was a twentieth longer than the last one that has, and by this many
+/// packs.
+const PROGRESS_PACKS_MIN: usize = 100;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Options {
@@ -67,9 +71,9 @@ struct State {
 #[derive(Default)]
 struct Stored {
     packs: HashSet<String>,
-    /// The blobs of each pack that this run has stored. These blobs may still be missing.
-    unfinished: HashMap<String, Vec<ReferencedBlob>>,
-    /// The number of waiting external bodies in each pack that this run has stored. Earlier packs have none.
+    /// The packs that this run has stored, and whose blobs may still be missing.
+    unfinished: HashSet<String>,
+    /// The number of waiting external bodies in the packs that have any. Those of earlier runs have none.
     waiting_bodies: HashMap<String, u64>,
     /// Likewise, the buckets whose sources are not complete.
     unfetched_buckets: HashMap<String, Vec<String>>,
@@ -184,10 +188,24 @@ impl Job<'_> {
             for (id, owner) in owners {
                 let packs = known_packs.remove(&id).into_iter().flatten().collect();
                 let stored = Stored { packs, is_full, ..Stored::default() };
-                copied.push(self.user_or_failure(id, owner, stored).await?);
+                copied.push(tokio::select! {
+                    user = self.user_or_failure(id, owner, stored) => user?,
+                    never = self.renew_lease(id) => match never {},
+                });
             }
         }
         Err(anyhow::anyhow!("users were still being deleted after {PASSES_MAX} attempts: try again later"))
+    }
+
+    /// Keeps the blobs of a user from being freed while the backup reads only its own location, which may take long.
+    async fn renew_lease(&self, id: u64) -> Infallible {
+        let path = format!("/backup/lease?user={id}");
+        loop {
+            tokio::time::sleep(LEASE_RENEWAL).await;
+            // Earlier releases lack this route. A blob that is freed in the meantime only causes another pass.
+            let _ =
+                tokio::time::timeout(LEASE_RENEWAL, self.admin.stream(Method::POST, &path, whole(Bytes::new()))).await;
+        }
     }
 
     /// Copies a user. If the cluster cannot read the user, it records why, and copies the groups that can be read. A lost
@@ -219,26 +237,17 @@ impl Job<'_> {
     }
 
     async fn user(&self, id: u64, owner: &Owner, path: &str, stored: &Mutex<Stored>) -> Result<UserPacks> {
-        let is_full = stored.lock().is_full;
-        let mut copied = HashSet::new();
+        let mut copied = RecentBlobs::default();
         let mut unreadable = HashSet::new();
         for _ in 0..PASSES_MAX {
             let State { packs, missing } = self.packs(path, stored).await?;
-            let mut blobs: HashMap<String, ReferencedBlob> = HashMap::new();
-            for pack in &packs {
-                let stored = stored.lock();
-                blobs.extend(
-                    stored.unfinished.get(pack).into_iter().flatten().map(|layout| (blob_name(layout), *layout)),
-                );
-            }
             let has_restored_version = stored.lock().has_restored_version;
             let archived = if has_restored_version {
                 archived::unneeded_blobs(&self.repository, &packs, &unreadable).await?
             } else {
                 BTreeSet::new()
             };
-            blobs.retain(|name, _| !copied.contains(name) && !archived.contains(name));
-            let failed = self.copy_blobs(&blobs, is_full).await?;
+            let failed = self.copy_blobs(&packs, &archived, stored, &mut copied).await?;
             // A blob that is still referenced after it could not be read was not freed, so it is lost.
             if failed.is_subset(&unreadable) {
                 self.report_lost(&owner.name, &packs, &failed).await?;
@@ -260,7 +269,6 @@ impl Job<'_> {
                     missing,
                 });
             }
-            copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
             unreadable.extend(failed);
         }
         Err(anyhow::anyhow!(
@@ -268,11 +276,19 @@ impl Job<'_> {
         ))
     }
 
-    /// Stores the packs of one consistent state. Transient errors are retried.
+    /// Stores the packs of one consistent state. Transient errors are retried, as long as the attempts make progress: the
+    /// records of a large user take hours, and the packs that are stored are not sent again.
     async fn packs(&self, path: &str, stored: &Mutex<Stored>) -> Result<State> {
         let mut pauses = PAUSES_S.into_iter();
+        let mut most_received = 0;
         loop {
-            match (self.packs_once(path, stored).await, pauses.next()) {
+            let received = Cell::new(0);
+            let outcome = self.packs_once(path, stored, &received).await;
+            if received.get() >= most_received + PROGRESS_PACKS_MIN.max(most_received / 20) {
+                most_received = received.get();
+                pauses = PAUSES_S.into_iter();
+            }
+            match (outcome, pauses.next()) {
                 (Err(error), Some(pause)) if is_retryable(&error) => {
                     tokio::time::sleep(Duration::from_secs(pause)).await
                 }
@@ -281,7 +297,8 @@ impl Job<'_> {
         }
     }
 
-    async fn packs_once(&self, path: &str, stored: &Mutex<Stored>) -> Result<State> {
+    /// Counts the packs in `received`, also if it fails.
+    async fn packs_once(&self, path: &str, stored: &Mutex<Stored>, received: &Cell<usize>) -> Result<State> {
         let known: Vec<u8> = stored.lock().packs.iter().flat_map(hex::decode).flatten().collect();
         let answer = with_timeout(self.admin.stream(Method::POST, path, whole(known))).await;
         let body = answer.and_then(|body| body).context(Undelivered)?;
@@ -302,7 +319,7 @@ impl Job<'_> {
         });
         let store = async |(name, records, payloads): (String, Bytes, Bytes)| {
             if !records.is_empty() {
-                let blobs = blobs_in(&records)?;
+                let has_blobs = !blobs_in(&records)?.is_empty();
                 let mut waiting_bodies = 0;
                 for (key, body) in external_bodies_in(&records)? {
                     match body.left_out {
@@ -320,12 +337,19 @@ impl Job<'_> {
                     self.report.add(bytes);
                 }
                 let mut stored = stored.lock();
-                stored.unfinished.insert(name.clone(), blobs.into_iter().map(|(layout, _)| layout).collect());
-                stored.waiting_bodies.insert(name.clone(), waiting_bodies);
-                stored.unfetched_buckets.insert(name.clone(), unfetched_buckets);
+                if has_blobs {
+                    stored.unfinished.insert(name.clone());
+                }
+                if waiting_bodies > 0 {
+                    stored.waiting_bodies.insert(name.clone(), waiting_bodies);
+                }
+                if !unfetched_buckets.is_empty() {
+                    stored.unfetched_buckets.insert(name.clone(), unfetched_buckets);
+                }
                 stored.has_restored_version |= has_restored_version;
                 stored.packs.insert(name.clone());
             }
+            received.update(|count| count + 1);
             Ok(name)
         };
         let packs = frames.map_ok(&store).try_buffered(JOBS).try_collect().await?;
@@ -343,87 +367,6 @@ impl Job<'_> {
         let frame = with_timeout(body.frame()).await?.ok_or_else(|| Broken("the records broke off".into()))?;
         Ok(frame.map_err(|error| self.admin.broken(&error))?.into_data().unwrap_or_default())
     }
-
-    /// Copies the blobs, and returns the names of those that the cluster cannot deliver and the backup location lacks.
-    async fn copy_blobs(&self, blobs: &HashMap<String, ReferencedBlob>, replace: bool) -> Result<HashSet<String>> {
-        let mut ordered: Vec<&ReferencedBlob> = blobs.values().collect();
-        // Blobs are read in the order in which they were written, which is fastest for disks.
-        ordered.sort_by_key(|layout| layout.blob.created_ms());
-        let all = ordered.into_iter().flat_map(|layout| pieces(layout).map(move |piece| (layout, piece)));
-        let is_gone = |refused: &Refused| ["NotFound", "Corrupt", UNAVAILABLE].contains(&refused.code.as_str());
-        let copy = async |(layout, piece): (&ReferencedBlob, u64)| match self.copy_piece(layout, piece, replace).await {
-            Ok(()) => Ok(None),
-            Err(error) if error.downcast_ref().is_some_and(is_gone) => {
-                // An earlier backup may have stored the piece.
-                Ok((!self.repository.has_piece(layout, piece).await?).then(|| blob_name(layout)))
-            }
-            Err(error) => Err(error),
-        };
-        let outcomes = stream::iter(all).map(|piece| copy(piece)).buffer_unordered(JOBS);
-        outcomes.try_filter_map(async |failed| Ok(failed)).try_collect().await
-    }
-
-    async fn copy_piece(&self, layout: &ReferencedBlob, piece: u64, replace: bool) -> Result<()> {
-        if !replace && self.repository.has_piece(layout, piece).await? {
-            return Ok(());
-        }
-        let ReferencedBlob { blob, bytes, chunk_bytes, .. } = *layout;
-        let path = format!("/backup/blobs/{}?bytes={bytes}&chunk_bytes={chunk_bytes}&piece={piece}", blob_text(blob));
-        let stored = self.read_piece(&path).await?;
-        let expected = (layout.stored_bytes() - piece * PIECE_BYTES).min(PIECE_BYTES);
-        ensure!(stored.len() as u64 == expected, "a piece has {} bytes instead of {expected}", stored.len());
-        self.report.add(stored.len());
-        self.repository.put_piece(layout, piece, stored).await
-    }
-
-    /// Reads one piece of a blob. It waits only once per backup for disks that are down, because there may be millions
-    /// of blobs on them.
-    async fn read_piece(&self, path: &str) -> Result<Bytes> {
-        let is_unavailable = |read: &Result<Bytes>| {
-            let refused = read.as_ref().err().and_then(|error| error.downcast_ref::<Refused>());
-            refused.is_some_and(|refused| refused.code == UNAVAILABLE)
-        };
-        if self.report.has_waited_for_disks.load(Ordering::Relaxed) {
-            let once =
-                async { self.admin.collect(self.admin.stream(Method::GET, path, whole(Bytes::new())).await?).await };
-            let read = with_timeout(once).await.and_then(|read| read);
-            if read.is_ok() || is_unavailable(&read) {
-                return read;
-            }
-        }
-        let read = self.call(Method::GET, path, Bytes::new()).await;
-        self.report.has_waited_for_disks.fetch_or(is_unavailable(&read), Ordering::Relaxed);
-        read
-    }
-
-    async fn report_lost(&self, user: &str, packs: &[String], lost: &HashSet<String>) -> Result<()> {
-        let mut uploads = BTreeMap::new();
-        let packs = if lost.is_empty() { &[][..] } else { packs };
-        let report_loss =
-            |key: &[u8]| self.report.problem(format!("{user}: the cluster has lost the bytes of {}", describe(key)));
-        for pack in packs {
-            let blobs = self.repository.pack_blobs(pack).await?;
-            for (_, key) in blobs.into_iter().filter(|(layout, _)| lost.contains(&blob_name(layout))) {
-                match key::parse(&key)? {
-                    Key::Bucket(_, BucketKey::Part { upload, .. }) => drop(uploads.insert(upload, Some(key))),
-                    _ => report_loss(&key),
-                }
-            }
-        }
-        // A lost part is reported as the object that it belongs to, unless its upload is unfinished.
-        for pack in if uploads.is_empty() { &[] } else { packs } {
-            for row in self.repository.pack_rows(pack).await? {
-                if let Some((Content::Parts { upload, .. }, _)) = contents::referenced_by(&row.key, &row.value)?
-                    && let Some(part) = uploads.get_mut(&upload)
-                {
-                    *part = None;
-                    report_loss(&row.key);
-                }
-            }
-        }
-        uploads.into_values().flatten().for_each(|part| report_loss(&part));
-        Ok(())
-    }
 }
 
 async fn with_timeout<T>(answer: impl Future<Output = T>) -> Result<T> {
@@ -433,3 +376,5 @@ async fn with_timeout<T>(answer: impl Future<Output = T>) -> Result<T> {
 
 #[cfg(test)]
 mod create_test;
+#[cfg(test)]
+mod large_user_test;

@@ -8,10 +8,11 @@ extern crate onggi_cli_support;
 mod archived;
 mod create;
 mod location;
+mod recent_blobs;
 mod repository;
 mod restore;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
@@ -33,6 +34,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::location::BackupLocation;
+use crate::recent_blobs::RecentBlobs;
 use crate::repository::{Damaged, Repository, Snapshot, describe, pieces};
 
 /// The number of concurrent requests. Each holds a piece of 8 MiB in memory.
@@ -166,10 +168,10 @@ async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) ->
         Ok(())
     };
     report.missing_users(snapshot);
-    let per_user = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..], &user.archived));
+    let per_user = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost, &user.archived));
     let none = BTreeSet::new();
-    for (user, packs, lost, archived) in per_user.chain([("accounts", &snapshot.accounts, &[][..], &none)]) {
-        let mut seen = HashSet::new();
+    for (user, packs, lost, archived) in per_user.chain([("accounts", &snapshot.accounts, &none, &none)]) {
+        let mut seen = RecentBlobs::default();
         for pack in packs {
             let files = repository.pack_files(pack).await;
             let is_intact = files.is_ok();

@@ -3,7 +3,8 @@
 //!
 //! Invariant: a snapshot is written after all files that it names, and deleted before them.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -64,7 +65,7 @@ pub struct UserPacks {
     pub is_space: bool,
     pub packs: Vec<String>,
     /// Blobs that the cluster could not read.
-    pub lost: Vec<String>,
+    pub lost: BTreeSet<String>,
     /// Blobs of restored versions that are left out: those on the tier, or those of the copy if that could not be read.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub archived: BTreeSet<String>,
@@ -162,7 +163,30 @@ pub fn describe(key: &[u8]) -> String {
 
 /// Returns the path of a file. Files are spread over 256 folders by the last two digits of their name.
 fn path(kind: &str, name: &str) -> String {
-    format!("{kind}/{}/{name}", name.get(name.len().saturating_sub(2)..).unwrap_or(""))
+    format!("{kind}/{}/{name}", folder_of(name))
+}
+
+fn folder_of(name: &str) -> &str {
+    name.get(name.len().saturating_sub(2)..).unwrap_or("")
+}
+
+/// A set of the names of blobs, which takes less than twelve bytes for each. It has their folders, and 32 bits of their hashes.
+/// Among 100 million blobs, it therefore contains one in 10,000 other names too. These are different ones in each run.
+#[derive(Default)]
+struct NeededBlobs {
+    hasher: RandomState,
+    by_folder: HashMap<String, HashSet<u32>>,
+}
+
+impl NeededBlobs {
+    fn insert(&mut self, name: &str) {
+        let hash = self.hasher.hash_one(name) as u32;
+        self.by_folder.entry(folder_of(name).to_owned()).or_default().insert(hash);
+    }
+
+    fn may_contain(&self, name: &str) -> bool {
+        self.by_folder.get(folder_of(name)).is_some_and(|hashes| hashes.contains(&(self.hasher.hash_one(name) as u32)))
+    }
 }
 
 fn piece_path(layout: &ReferencedBlob, piece: u64) -> String {
@@ -194,13 +218,17 @@ impl Repository {
         spawn_blocking(verify).await?
     }
 
+    async fn is_intact(&self, path: String) -> Result<bool> {
+        match self.get(path).await {
+            Err(error) if error.is::<Damaged>() => Ok(false),
+            read => read.map(|_| true),
+        }
+    }
+
     /// Stores the two files of a pack, and returns whether they were written. Existing files are only written again
-    /// with `replace`.
+    /// with `replace`, or if the records are damaged, because the backup reads them back.
     pub async fn put_pack(&self, name: &str, records: Bytes, payloads: Bytes, replace: bool) -> Result<bool> {
-        if !replace
-            && self.location.has(&path(RECORDS, name)).await?
-            && self.location.has(&path(PAYLOADS, name)).await?
-        {
+        if !replace && self.location.has(&path(PAYLOADS, name)).await? && self.is_intact(path(RECORDS, name)).await? {
             return Ok(false);
         }
         tokio::try_join!(self.put(path(PAYLOADS, name), payloads), self.put(path(RECORDS, name), records))?;
@@ -313,29 +341,32 @@ impl Repository {
         if old.is_empty() {
             return Ok(0);
         }
-        let mut blobs = HashSet::new();
+        let mut blobs = NeededBlobs::default();
         let mut pack_blobs = stream::iter(&packs).map(|pack| self.pack_blobs(pack)).buffer_unordered(JOBS);
         while let Some(referenced) = pack_blobs.try_next().await? {
-            blobs.extend(referenced.iter().map(|(layout, _)| blob_name(layout)));
+            referenced.iter().for_each(|(layout, _)| blobs.insert(&blob_name(layout)));
         }
         for name in &old {
             self.location.delete(&format!("{SNAPSHOTS}/{name}.json")).await?;
         }
         self.location.sync().await?;
-        let kinds = [(RECORDS, &packs), (PAYLOADS, &packs), (PIECES, &blobs)].into_iter();
+        let is_needed =
+            |kind: &str, name: &str| if kind == PIECES { blobs.may_contain(name) } else { packs.contains(name) };
         let folders =
-            kinds.flat_map(|(kind, needed)| (0..=u8::MAX).map(move |digits| (format!("{kind}/{digits:02x}"), needed)));
-        let clear = |(folder, needed): (String, _)| async move { self.clear(&folder, needed).await };
-        stream::iter(folders).map(Ok).try_for_each_concurrent(JOBS, clear).await?;
+            [RECORDS, PAYLOADS, PIECES].into_iter().flat_map(|kind| (0..=u8::MAX).map(move |digits| (kind, digits)));
+        let clear = async |(kind, digits): (&str, u8)| {
+            self.clear(&format!("{kind}/{digits:02x}"), |name| is_needed(kind, name)).await
+        };
+        stream::iter(folders).map(Ok).try_for_each_concurrent(JOBS, &clear).await?;
         Ok(old.len())
     }
 
     /// Deletes the unneeded and unfinished files in a folder. Files of other programs are left alone.
-    async fn clear(&self, folder: &str, needed: &HashSet<String>) -> Result<()> {
+    async fn clear(&self, folder: &str, is_needed: impl Fn(&str) -> bool) -> Result<()> {
         for file in self.location.list(folder).await? {
             let name = file.split('.').next().unwrap_or("");
             let is_ours = matches!(name.len(), 44 | 64) && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-            if is_ours && (file.ends_with(PART) || !needed.contains(name)) {
+            if is_ours && (file.ends_with(PART) || !is_needed(name)) {
                 self.location.delete(&format!("{folder}/{file}")).await?;
             }
         }

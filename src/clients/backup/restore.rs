@@ -21,6 +21,7 @@ use onggi_cli_support::store::with_retries;
 use onggi_metadata::backup::ReferencedBlob;
 use onggi_metadata::owner_change::OwnerChange;
 
+use crate::recent_blobs::RecentBlobs;
 use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
 use crate::{JOBS, Job, report_missing_spaces};
 
@@ -167,7 +168,7 @@ impl Job<'_> {
     }
 
     async fn put_blobs(&self, base: &str, user: &UserPacks, options: Options) -> Result<()> {
-        let mut seen = HashSet::new();
+        let mut seen = RecentBlobs::default();
         let missing = stream::iter(&user.packs).map(|pack| self.missing(base, user, pack)).buffered(2);
         let missing = missing.map_ok(|blobs| stream::iter(blobs).map(Ok)).try_flatten();
         let put = async |(layout, key): (ReferencedBlob, Bytes)| {

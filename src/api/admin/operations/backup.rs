@@ -37,6 +37,7 @@ pub fn subject() -> Subject {
             routes!(packs),
             routes!(partial_packs),
             routes!(read_blob),
+            routes!(renew_lease),
             routes!(begin, finish),
             routes!(missing),
             routes!(put_blob),
@@ -206,6 +207,17 @@ pub async fn read_blob(
         stored.extend_from_slice(&piece);
     }
     Ok(stored.into())
+}
+
+/// Keep the deleted blobs of a user for a backup
+///
+/// The blobs that a backup may still need are kept for a minute after its last read, or after this request.
+#[utoipa::path(
+    post, path = "/backup/lease", operation_id = "renew_backup_lease", params(UserQuery), responses((status = 204)),
+)]
+pub async fn renew_lease(State(api): State<AdminApi>, Query(query): Query<UserQuery>) -> StatusCode {
+    api.services.backups.renew_lease(UserId(query.user));
+    StatusCode::NO_CONTENT
 }
 
 /// Begin or resume a restore

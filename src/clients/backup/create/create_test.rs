@@ -20,11 +20,11 @@ use crate::location::BackupLocation;
 use crate::repository::{FORMAT, FORMAT_WITH_MISSING_USERS, Repository};
 use crate::{Job, Report, check, restore};
 
-const KEEP_ONE: Options = Options { keep: Some(1), full: false, take_over: false };
+pub(super) const KEEP_ONE: Options = Options { keep: Some(1), full: false, take_over: false };
 
 /// The state of a mocked cluster with the users `ana` and `bob`.
 #[derive(Clone, Copy, PartialEq)]
-enum Mock {
+pub(super) enum Mock {
     Healthy,
     AnaIsUnreadable,
     AnaIsPartlyReadable,
@@ -33,7 +33,7 @@ enum Mock {
 
 impl Mock {
     /// Returns the status and the body of the response. `earlier` has the paths of the earlier requests.
-    fn respond(self, method: &str, path: &str, earlier: &[String]) -> (u16, Vec<u8>) {
+    pub(super) fn respond(self, method: &str, path: &str, earlier: &[String]) -> (u16, Vec<u8>) {
         // A reconciliation lasts for two requests.
         let since_reconciliation = earlier.iter().rev().position(|path| path.ends_with("/reconciliation"));
         let is_reconciling = since_reconciliation.is_some_and(|requests| requests < 2);
@@ -72,33 +72,52 @@ impl Mock {
         }
     }
 
-    fn serve(self, mut connection: &TcpStream, earlier: &mut Vec<String>) {
-        let mut reader = BufReader::new(connection);
-        let head: Vec<String> =
-            (&mut reader).lines().map(|line| line.unwrap()).take_while(|line| !line.is_empty()).collect();
-        let Some(request_line) = head.first() else { return };
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
-        let mut request_body = vec![0; length.map_or(0, |text| text.parse::<usize>().unwrap())];
-        reader.read_exact(&mut request_body).unwrap();
-        let words: Vec<&str> = request_line.split(' ').collect();
-        let path = words[1].strip_prefix(PATH_PREFIX).unwrap();
-        let (status, body) = self.respond(words[0], path, earlier);
-        earlier.push(path.to_owned());
-        let response = format!("HTTP/1.1 {status} Mock\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
-        connection.write_all(&[response.into_bytes(), body].concat()).unwrap();
-    }
-
     fn job<'a>(self, folder: &Path, report: &'a Report) -> Job<'a> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let admin = AdminClient::on_loopback(listener.local_addr().unwrap(), KeyPair::generate()).unwrap();
-        std::thread::spawn(move || {
-            let mut paths = Vec::new();
-            for connection in listener.incoming() {
-                self.serve(&connection.unwrap(), &mut paths);
-            }
-        });
-        Job { admin, repository: Repository::new(BackupLocation::Folder(folder.to_owned())), report }
+        mocked_job(folder, report, move |method, path, earlier| self.respond(method, path, earlier))
     }
+}
+
+/// Returns a job whose cluster answers as `respond` says. That gets the method, the path and the paths of earlier requests,
+/// and returns the status and the body.
+pub(super) fn mocked_job<'a>(
+    folder: &Path,
+    report: &'a Report,
+    respond: impl Fn(&str, &str, &[String]) -> (u16, Vec<u8>) + Send + 'static,
+) -> Job<'a> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let admin = AdminClient::on_loopback(listener.local_addr().unwrap(), KeyPair::generate()).unwrap();
+    std::thread::spawn(move || {
+        let mut earlier = Vec::new();
+        for connection in listener.incoming() {
+            let mut connection = connection.unwrap();
+            let Some((method, path)) = read_request(&connection) else { continue };
+            let (status, body) = respond(&method, &path, &earlier);
+            earlier.push(path);
+            let head = format!("HTTP/1.1 {status} Mock\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
+            // A renewal of the lease may have been cancelled.
+            let _ = connection.write_all(&[head.into_bytes(), body].concat());
+        }
+    });
+    Job { admin, repository: Repository::new(BackupLocation::Folder(folder.to_owned())), report }
+}
+
+/// Returns the method and the path of a request.
+fn read_request(connection: &TcpStream) -> Option<(String, String)> {
+    let mut reader = BufReader::new(connection);
+    let head: Vec<String> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |text| text.parse::<usize>().unwrap())];
+    reader.read_exact(&mut body).ok()?;
+    let mut words = head.first()?.split(' ');
+    Some((words.next()?.to_owned(), words.next()?.strip_prefix(PATH_PREFIX)?.to_owned()))
+}
+
+/// Returns the frame of a pack whose name consists of this byte.
+pub(super) fn pack_frame(name: u8, rows: Vec<StoredRow>) -> Vec<u8> {
+    let records = Pack { rows }.to_bytes();
+    let payloads = PackPayloads::default().to_bytes();
+    let sizes = [&records, &payloads].map(|file| (file.len() as u32).to_be_bytes());
+    [&[name; 32], sizes.as_flattened(), &records, &payloads].concat()
 }
 
 /// Returns a response with one pack. It stands for the records of each user too.
@@ -109,13 +128,7 @@ fn pack_of_accounts(missing_ranges: &str) -> Vec<u8> {
             UserRecord { id, name: name.to_owned(), created_ms: 1, enabled: true, admin: false, quota_bytes: None };
         rows.push(StoredRow { key: SystemSpace.user(id).into(), value: user.to_bytes() });
     }
-    let records = Pack { rows }.to_bytes();
-    let payloads = PackPayloads::default().to_bytes();
-    let mut response = vec![1_u8; 32];
-    response.extend_from_slice(&(records.len() as u32).to_be_bytes());
-    response.extend_from_slice(&(payloads.len() as u32).to_be_bytes());
-    response.extend_from_slice(&records);
-    response.extend_from_slice(&payloads);
+    let mut response = pack_frame(1, rows);
     let mut last_head = [0; PACK_HEAD_BYTES];
     last_head[32..36].copy_from_slice(&(missing_ranges.len() as u32).to_be_bytes());
     response.extend_from_slice(&last_head);
@@ -124,7 +137,7 @@ fn pack_of_accounts(missing_ranges: &str) -> Vec<u8> {
 }
 
 /// Returns a path for a folder that the first backup creates.
-fn new_folder() -> PathBuf {
+pub(super) fn new_folder() -> PathBuf {
     std::env::temp_dir().join(format!("onggi-backup-test-{:016x}", rand::random::<u64>()))
 }
 
