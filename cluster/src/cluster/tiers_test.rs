@@ -504,6 +504,24 @@ async fn the_scan_keeps_copies_that_wait_for_their_commit_and_what_others_have_w
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_scan_deletes_more_orphans_than_it_can_remember() {
+    let store = Store::start().await;
+    let kept = store.put_cold("kept", &body(100_000, 1)).await;
+    sleep(SWEEP_TIME).await;
+    let directory = store.tier().await.directory().unwrap();
+    for number in 0..7_000 {
+        let orphan = BlobId::in_volume(owner(), 1, TierId(1).remote_volume(), number);
+        store.remote.insert(&format!("{directory}{orphan:?}"), Bytes::from_static(b"clay"));
+    }
+    let scan = store.scan().await;
+    assert!(scan.waiting < 2_000 && scan.blobs == scan.waiting + 1, "{scan:?}");
+    assert!(store.remote.objects_without_marks().len() as u64 <= scan.blobs);
+    store.scan_until_only(1).await;
+    assert!(store.read(&kept).await.unwrap() == body(100_000, 1));
+    store.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_tier_is_removed_only_when_it_is_empty_and_its_remote_only_then() {
     let store = Store::start().await;
     let data = store.cluster.data();

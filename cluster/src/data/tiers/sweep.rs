@@ -34,7 +34,8 @@ use crate::remote::{ListOptions, RemoteErrorKind, RemoteResult};
 use crate::simulation::planted::Fault;
 
 /// The most blobs in the queue, and the most that the scans remember. Each takes up to 60 bytes.
-const BLOBS_MAX: usize = 256 * 1024;
+const BLOBS_MAX: usize = if cfg!(test) { 3 * BATCH_BLOBS } else { 256 * 1024 };
+/// The blobs that are looked up together, and the most that a page of a listing has.
 const BATCH_BLOBS: usize = 1000;
 
 /// The pause after a batch that has left blobs in the queue doubles up to the second value.
@@ -328,7 +329,7 @@ impl TierSweeper {
         let marks = self.parts.blobs.check_sole_user(tier).await?;
         let store = self.parts.blobs.connect(tier).await?;
         let mut options = ListOptions { prefix: store.directory.clone(), ..ListOptions::default() };
-        let known = self.orphans.lock().remove(&tier.id).unwrap_or_default();
+        let known = self.orphans.lock().get(&tier.id).cloned().unwrap_or_default();
         let delay = self.delay(tier, &marks);
         let mut scanning = Scanning {
             store,
@@ -352,14 +353,15 @@ impl TierSweeper {
             let unfinished = if options.token.is_some() { listed.pop_last() } else { None };
             let finished = std::mem::replace(&mut listed, BTreeMap::from_iter(unfinished));
             self.scan_page(&mut scanning, &finished).await?;
+            if may_delete && scanning.found.refused == 0 && scanning.waiting.len() + BATCH_BLOBS >= BLOBS_MAX {
+                self.delete_waiting(tier, &mut scanning).await?;
+            }
             if options.token.is_none() {
                 break;
             }
         }
         let Scanning { store, waiting, mut found, failure, .. } = scanning;
-        if !waiting.is_empty() {
-            self.orphans.lock().insert(tier.id, waiting);
-        }
+        self.orphans.lock().insert(tier.id, waiting);
         if may_delete {
             found.deleted += self.abort_uploads(&store).await?;
         }
@@ -377,7 +379,7 @@ impl TierSweeper {
         let Scanning { store, may_delete, delay, known, waiting, found, failure } = scanning;
         let present: Vec<BlobId> = listed.iter().filter(|(_, entry)| entry.is_present).map(|(blob, _)| *blob).collect();
         found.blobs += present.len() as u64;
-        let settle_time = self.parts.options.grace.min(COMMIT_TIME_MAX);
+        let settle_time = self.settle_time();
         let asked_at = self.parts.clock.now();
         let lookup = self.look_up(present).await;
         let (orphans, later_failure) = self.find_orphans(lookup.unreferenced.iter().copied().collect()).await;
@@ -427,6 +429,31 @@ impl TierSweeper {
         }
         store.delete_all(&outdated).await?;
         Ok(store.put_notes(&without_note, self.parts.blobs.context().latest_ms()).await?)
+    }
+
+    /// Returns the time between the two checks of an orphan.
+    fn settle_time(&self) -> Duration {
+        self.parts.options.grace.min(COMMIT_TIME_MAX)
+    }
+
+    /// Checks the orphans that this scan remembers a second time, and deletes them. After the deletion of a large bucket,
+    /// there are far more orphans than it can remember for the next scan.
+    async fn delete_waiting(&self, tier: &TierRecord, scanning: &mut Scanning) -> Result<()> {
+        let Scanning { store, waiting, found, failure, .. } = scanning;
+        sleep(self.settle_time()).await;
+        let candidates: Vec<BlobId> = std::mem::take(waiting).into_keys().collect();
+        for batch in candidates.chunks(BATCH_BLOBS) {
+            // A copy of this cluster may have started since the scan began, and its new blobs look like orphans.
+            self.parts.blobs.check_sole_user(tier).await?;
+            let (orphans, later_failure) = self.find_orphans(batch.to_vec()).await;
+            *failure = failure.take().or(later_failure);
+            let deleted = delete_blobs(store, &orphans).await?;
+            found.waiting -= batch.len() as u64;
+            found.blobs -= deleted;
+            found.deleted += deleted;
+            found.refused += orphans.len() as u64 - deleted;
+        }
+        Ok(())
     }
 
     /// Returns those of the blobs that still have no reference, and that nothing uses, with the error of a group that did
