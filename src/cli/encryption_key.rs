@@ -44,7 +44,7 @@ pub async fn run(client: &AdminClient, command: EncryptionKeyCommand, json: bool
         EncryptionKeyCommand::Disable { name } => set_enabled(&name, false).await?,
         EncryptionKeyCommand::Enable { name } => set_enabled(&name, true).await?,
         EncryptionKeyCommand::Delete { name } => {
-            client.delete(&path(&name)).await?;
+            client.without_timeout().delete(&path(&name)).await?;
             return output::done(json, &format!("encryption key {name} was deleted"));
         }
         EncryptionKeyCommand::List => {

@@ -11,6 +11,7 @@ use onggi_admin::message::{
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
 use onggi_cli_support::progress::{self, Line};
+use onggi_cli_support::store::with_retries;
 use onggi_formats::percent::segment;
 use onggi_formats::text::counted;
 
@@ -180,8 +181,8 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
     loop {
         let region = outbox.region.clone();
         let destination = outbox.destination.clone();
-        let page: ComparedOutbox =
-            client.post(&path, &CompareOutbox { region, destination, after: all.next.take() }).await?;
+        let request = CompareOutbox { region, destination, after: all.next.take() };
+        let page: ComparedOutbox = with_retries(0, async || client.post(&path, &request).await).await?;
         all.versions_seen += page.versions_seen;
         all.missing.extend(page.missing);
         all.extra.extend(page.extra);

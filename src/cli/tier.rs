@@ -63,7 +63,7 @@ pub async fn run(client: &AdminClient, command: TierCommand, json: bool) -> Resu
             Ok(())
         }
         TierCommand::Remove { class, force } => {
-            client.delete(&format!("{}?force={force}", path(&class))).await?;
+            client.without_timeout().delete(&format!("{}?force={force}", path(&class))).await?;
             output::done(json, &format!("the tier of {class} was removed"))
         }
         TierCommand::Claim { class } => {
@@ -71,7 +71,7 @@ pub async fn run(client: &AdminClient, command: TierCommand, json: bool) -> Resu
             output::done(json, &format!("this store now deletes whatever it does not need from the tier of {class}"))
         }
         TierCommand::Scan { class } => {
-            let scan: TierScan = client.post(&format!("{}/scan", path(&class)), &()).await?;
+            let scan: TierScan = client.without_timeout().post(&format!("{}/scan", path(&class)), &()).await?;
             if json {
                 return output::print_json(&scan);
             }

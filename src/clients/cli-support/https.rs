@@ -144,16 +144,18 @@ fn advice(error_kind: &CertificateError) -> Option<&'static str> {
 // The admin client sends requests to a node's admin API, signed with AWS Signature Version 4. It finds the credentials
 // and the certificate authority to trust.
 
-/// Limit for a request and its whole response. Every admin operation takes less.
+/// Limit for a request and its whole response. Every admin operation takes less, unless it reads a whole bucket or tier.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The largest response. It is enough for a list of a million users.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+#[derive(Clone)]
 pub struct AdminClient {
     endpoint: String,
     pub credentials: KeyPair,
     http: HttpClient<AnyBody>,
+    timeout: Duration,
 }
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -192,14 +194,20 @@ impl AdminClient {
             ))
         })?;
         let http = client(authority(connection.ca.clone(), data_dir).as_deref()).map_err(or_another_disk)?;
-        Ok(Self { endpoint, credentials, http })
+        Ok(Self { endpoint, credentials, http, timeout: TIMEOUT })
     }
 
     /// Creates a client for a loopback listener of this process, which has no TLS.
     pub fn on_loopback(address: SocketAddr, credentials: KeyPair) -> Result<Self> {
         anyhow::ensure!(address.ip().is_loopback(), "{address} needs TLS");
         let http = ClientBuilder::new(Dialer::Unrestricted(TcpOptions::default())).allow_plain_http().build()?;
-        Ok(Self { endpoint: format!("http://{address}"), credentials, http })
+        Ok(Self { endpoint: format!("http://{address}"), credentials, http, timeout: TIMEOUT })
+    }
+
+    /// Returns a client for the operations whose time grows with the number of objects.
+    #[must_use]
+    pub fn without_timeout(&self) -> Self {
+        Self { timeout: Duration::MAX, ..self.clone() }
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
@@ -235,7 +243,7 @@ impl AdminClient {
             let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
             Ok::<_, anyhow::Error>((head.status, body.to_bytes()))
         };
-        let (status, body) = tokio::time::timeout(TIMEOUT, exchange)
+        let (status, body) = tokio::time::timeout(self.timeout, exchange)
             .await
             .map_err(|_| anyhow!(say!("no response within {} s", "{}초 안에 응답이 없습니다", TIMEOUT.as_secs())))
             .and_then(|result| result)

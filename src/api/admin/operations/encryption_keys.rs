@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use http::StatusCode;
+use onggi_admission::ticket;
 use onggi_cluster::metadata::named_key::{NamedKeyRecord, is_key_name};
 use onggi_web_middleware::routes;
 
@@ -82,7 +83,7 @@ pub async fn rotate(State(api): State<AdminApi>, Path(name): Path<String>) -> Re
     params(("name" = String, Path, description = "The name of the key.")), responses((status = 204)),
 )]
 pub async fn delete(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
-    api.services.encryption.delete_key(&name).await?;
+    ticket::keeping_connection(Box::pin(api.services.encryption.delete_key(&name))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

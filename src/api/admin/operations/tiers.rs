@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::{Path, Query, State};
 use bytes::Bytes;
 use http::StatusCode;
+use onggi_admission::ticket;
 use onggi_cluster::Code;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::storage_class::StorageClass;
@@ -90,7 +91,8 @@ pub async fn remove_tier(
     Path(class): Path<String>,
     Query(Removal { force }): Query<Removal>,
 ) -> Result<StatusCode> {
-    api.services.tiers.remove(parse_class(&class).map_err(AdminError::invalid)?, force).await?;
+    let class = parse_class(&class).map_err(AdminError::invalid)?;
+    ticket::keeping_connection(Box::pin(api.services.tiers.remove(class, force))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -102,7 +104,8 @@ pub async fn remove_tier(
     params(("class" = String, Path, description = "The storage class.")), responses((status = 200, body = TierScan)),
 )]
 pub async fn scan_tier(State(api): State<AdminApi>, Path(class): Path<String>) -> Result<Json<TierScan>> {
-    let scan = api.services.tiers.scan(parse_class(&class).map_err(AdminError::invalid)?).await?;
+    let class = parse_class(&class).map_err(AdminError::invalid)?;
+    let scan = ticket::keeping_connection(Box::pin(api.services.tiers.scan(class))).await?;
     let onggi_services::tiers::TierScan { blobs, deleted, waiting, delayed, refused, strangers } = scan;
     Ok(Json(TierScan { blobs, deleted, waiting, delayed, refused, strangers }))
 }
