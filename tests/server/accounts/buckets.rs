@@ -113,6 +113,8 @@ async fn files_are_stored_listed_deleted_and_restored() {
     assert_eq!(ana.read("key=b.txt").await.status, StatusCode::NOT_FOUND);
 
     let file = json!({ "key": "2026/a #1.txt" });
+    // With the marker above, these fill more than one page of a listing.
+    ana.post("delete", json!({ "objects": vec![&file; 1000] })).await.ok();
     ana.post("restore", file.clone()).await.ok();
     assert_eq!(ana.read("key=2026/a%20%231.txt").await.text(), "newer");
     assert_eq!(ana.post("restore", file).await.error(), (409, "conflict".into()), "it is not deleted");

@@ -12,6 +12,7 @@ use http::header::{
     IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,
 };
 use http::{HeaderMap, Method, StatusCode};
+use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::RetentionMode;
 use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion, ObjectPage, VersionPage};
 use onggi_cluster::metadata::object::{ObjectRecord, VersionKind, VersionRecord};
@@ -460,22 +461,36 @@ async fn remove_delete_markers(api: &BucketApi, user: &PageUser, object: ObjectT
     let ObjectTarget { bucket, key } = object;
     let target = Target::Bucket { bucket: bucket.clone() };
     let mut request = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
-    let limit = ENTRIES_MAX as usize;
-    let list = ListVersions { prefix: key.to_string(), delimiter: None, after: None, limit };
-    let versions = api.services().listing.versions(&request.principal, &bucket, list, None).await?.versions;
-    let markers: Vec<_> = versions
-        .into_iter()
-        .take_while(|version| version.key == key.as_str() && version.record.kind == VersionKind::DeleteMarker)
-        .map(|marker| DeleteEntry::unconditional(marker.key, Some(marker.record.id_text())))
-        .collect();
-    if markers.is_empty() {
-        return Err(DriveError::conflict("conflict", "the object is not deleted").into());
+    let list = ListVersions { prefix: key.to_string(), delimiter: None, after: None, limit: ENTRIES_MAX as usize };
+    let mut after = None;
+    loop {
+        let page = api.services().listing.versions(&request.principal, &bucket, list.clone(), after.clone()).await?;
+        let markers: Vec<_> = page
+            .versions
+            .iter()
+            .take_while(|version| version.key == key.as_str() && version.record.kind == VersionKind::DeleteMarker)
+            .collect();
+        let Some(oldest) = markers.last() else {
+            let is_restored = after.is_some();
+            return if is_restored {
+                Ok(())
+            } else {
+                Err(DriveError::conflict("conflict", "the object is not deleted").into())
+            };
+        };
+        let entry =
+            |marker: &&ListedVersion| DeleteEntry::unconditional(marker.key.clone(), Some(marker.record.id_text()));
+        let entries: Vec<_> = markers.iter().map(entry).collect();
+        let actor = (&mut request.principal, request.restricted.as_ref());
+        for outcome in delete_entries(api.services(), actor, &bucket, &entries, false).await? {
+            outcome?;
+        }
+        // A page of a divided bucket may be far shorter than its limit.
+        if markers.len() < page.versions.len() || page.next.is_none() {
+            return Ok(());
+        }
+        after = Some((key.to_string(), VersionSelector::Id(oldest.record.version)));
     }
-    let actor = (&mut request.principal, request.restricted.as_ref());
-    for outcome in delete_entries(api.services(), actor, &bucket, &markers, false).await? {
-        outcome?;
-    }
-    Ok(())
 }
 
 /// The longest validity of a link, which is the limit of Signature Version 4.
