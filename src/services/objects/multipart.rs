@@ -285,7 +285,8 @@ impl MultipartService {
             self.encryption.require_key(principal.user, name).await?;
         }
         if upload.as_ref().is_some_and(|upload| self.lost_parts.should_check(upload.initiated_ms)) {
-            Box::pin(self.check_parts(BucketSpace::new(owner, bucket.id), id, &options.parts)).await?;
+            let range = BucketSpace::new(owner, bucket.id);
+            Box::pin(self.check_parts(range, target.key.as_str(), id, &options.parts)).await?;
         }
         let complete = CompleteUpload {
             bucket: bucket.id,
@@ -325,12 +326,19 @@ impl MultipartService {
     }
 
     /// Refuses a listed part whose bytes are lost. The client can upload it again.
-    async fn check_parts(&self, range: BucketSpace, upload: UploadId, listed: &[PartReference]) -> Result<()> {
-        let read = self.metadata.read_owner(range.owner, move |view| {
-            upload::query::parts(view, range.owner, range.bucket, upload, 0, usize::MAX)
+    async fn check_parts(
+        &self,
+        range: BucketSpace,
+        key: &str,
+        upload: UploadId,
+        listed: &[PartReference],
+    ) -> Result<()> {
+        // The upload may have moved to another key range since it was found.
+        let read = self.metadata.read_name(range.into(), key, move |view, owner, bucket| {
+            upload::query::parts(view, owner, bucket.id, upload, 0, usize::MAX)
         });
         let listed: BTreeSet<u16> = listed.iter().map(|part| part.number).collect();
-        let mut parts = read.await?;
+        let mut parts = read.await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?.found;
         parts.retain(|part| listed.contains(&part.number));
         match self.lost_parts.find(&parts).await? {
             Some(number) => Err(Error::Refused(Refusal::InvalidPart { number })),
