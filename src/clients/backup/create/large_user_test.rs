@@ -37,6 +37,13 @@ fn packs(numbers: Range<u8>) -> Vec<u8> {
     numbers.flat_map(|number| pack_frame(number, vec![part(number, 0), part(number, number)])).chain(END).collect()
 }
 
+/// Returns the frame of a pack that the caller has.
+fn known_pack(name: u8) -> [u8; PACK_HEAD_BYTES] {
+    let mut frame = END;
+    frame[..32].fill(name);
+    frame
+}
+
 fn is_read_of(path: &str, number: u8) -> bool {
     path.starts_with(&format!("/backup/blobs/{}", blob_text(layout(number).blob)))
 }
@@ -51,8 +58,11 @@ async fn all_batches_are_copied_once_and_only_a_lost_blob_is_asked_for_again() {
         seen.lock().push(path.to_owned());
         match path {
             // The object of blob 10 is deleted during the first pass, and another one is written.
-            PACKS_OF_ANA if earlier.iter().any(|earlier| earlier == path) => (200, packs(11..41)),
-            PACKS_OF_ANA => (200, packs(10..40)),
+            PACKS_OF_ANA => match earlier.iter().filter(|earlier| *earlier == path).count() {
+                0 => (200, packs(10..40)),
+                1 => (200, (11..40).flat_map(known_pack).chain(packs(40..41)).collect()),
+                _ => (200, packs(11..41)),
+            },
             _ if is_read_of(path, 10) || is_read_of(path, 25) => {
                 (404, br#"{"error": {"code": "NotFound", "message": "it is gone"}}"#.to_vec())
             }
@@ -91,10 +101,8 @@ async fn a_stream_that_gets_further_each_time_is_continued_and_keeps_its_lease()
             let has_lease = earlier.iter().any(|path| path == "/backup/lease?user=1");
             return (if has_lease { 200 } else { 500 }, END.to_vec());
         }
-        // These are the names of packs that the caller has, without an end.
-        let mut known_pack = END;
-        known_pack[0] = 1;
-        (200, known_pack.repeat(2 * PROGRESS_PACKS_MIN * (attempts + 1)))
+        // This response lacks its end.
+        (200, known_pack(1).repeat(2 * PROGRESS_PACKS_MIN * (attempts + 1)))
     });
     let name = job.create(KEEP_ONE).await.unwrap();
     assert_eq!(job.repository.snapshot(&name).await.unwrap().users[0].failure, None);
