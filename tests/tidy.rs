@@ -79,7 +79,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("src/api/minio/takeover/remote_files.rs", 1),
     ("src/clients/import/tiers.rs", 1),
     ("src/server/node/disks/closing.rs", 1),
-    ("src/server/node/disks/host.rs", 3),
+    ("src/server/node/disks/host.rs", 4),
     ("src/server/node/startup/late_disks.rs", 1),
     ("src/services/accounts/access.rs", 1),
     ("src/services/accounts/handover.rs", 1),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use onggi_formats::text::counted;
-use onggi_node::{SurvivorAnswer, SurvivorRequest, load_identity};
+use onggi_node::{SurvivorAnswer, SurvivorRequest, is_former_disk, load_identity};
 use onggi_storage_engine::env::ProcessLock;
 use tokio::time::{Instant, sleep};
 
@@ -51,7 +51,9 @@ pub async fn run(data_dirs: &[PathBuf], accept_risk: bool) -> Result<()> {
 fn choose_directory(data_dirs: &[PathBuf]) -> Result<(&Path, bool)> {
     let mut stopped = None;
     let mut last_error = None;
-    for data_dir in data_dirs {
+    // The server ignores a removed disk, although it may not have released its lock yet.
+    let (former, members): (Vec<&PathBuf>, Vec<&PathBuf>) = data_dirs.iter().partition(|dir| is_former_disk(dir));
+    for data_dir in members.into_iter().chain(former) {
         match is_in_use(data_dir) {
             Ok(true) => return Ok((data_dir.as_path(), true)),
             Ok(false) => stopped = stopped.or(Some(data_dir.as_path())),

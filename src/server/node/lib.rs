@@ -12,6 +12,7 @@ mod status;
 
 pub use recovery::survivor::request::{SurvivorAnswer, SurvivorRequest};
 pub use recovery::survivor::{RestartNeeded, update_fence_after_recovery};
+pub use startup::directories::is_former_disk;
 pub use startup::first_start::VARIABLE as MASTER_KEY_VARIABLE;
 pub use startup::identity::load_identity;
 pub use status::warnings::layout_warnings;

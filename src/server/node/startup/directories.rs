@@ -383,6 +383,11 @@ impl HostFile {
     }
 }
 
+/// Returns whether the directory belongs to a disk that its own host file does not list, as after its removal.
+pub fn is_former_disk(data_dir: &Path) -> bool {
+    matches!(inspect(data_dir), Ok(Kind::Member(member)) if member.known_disks.iter().all(|disk| disk.node != member.node.0))
+}
+
 impl KnownDisk {
     pub fn new(node: NodeId, disk: DiskId, data_dir: &Path) -> Self {
         Self { node: node.0, disk: hex::encode(disk), path: data_dir.display().to_string() }
