@@ -323,10 +323,12 @@ impl MetadataClient {
         self.inner.proposer.reaches_owner(owner)
     }
 
-    /// Returns whether a group with a majority is being moved. The move of any other group may never end.
+    /// Returns whether a group with a majority is being moved to disks with space. Any other move may never end.
     pub(crate) fn has_advancing_moves(&self, placement: &placement::Placement) -> bool {
         let mut moving = placement.groups.values().filter(|record| !record.is_settled());
-        moving.any(|record| self.inner.proposer.reaches_majority(record.group))
+        moving.any(|record| {
+            self.inner.proposer.reaches_majority(record.group) && !placement.waits_for_space(record, &record.target)
+        })
     }
 
     pub(crate) fn reaches_all_voters(&self, owner: OwnerKey) -> bool {

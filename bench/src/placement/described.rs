@@ -45,6 +45,7 @@ impl SimulatedPlacement {
                 state: NodeState::Active,
                 up: true,
                 role: Default::default(),
+                lacks_space: false,
             });
         }
     }

@@ -298,6 +298,11 @@ impl GroupRecord {
         self.voters == self.target && self.former_targets.is_empty()
     }
 
+    /// Returns true if `node` is in the target, and is not recorded as a voter yet.
+    pub fn is_moving_to(&self, node: NodeId) -> bool {
+        self.target.contains(&node) && !self.voters.contains(&node)
+    }
+
     /// Returns all nodes that are voters, may be voters, or should become voters.
     pub fn nodes(&self) -> BTreeSet<NodeId> {
         [&self.voters, &self.target, &self.former_targets].into_iter().flatten().copied().collect()

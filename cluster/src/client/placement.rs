@@ -197,6 +197,17 @@ impl Placement {
         self.roles.get(&node).copied().unwrap_or_default()
     }
 
+    /// Returns whether an ordinary disk has reported too little space for another group. A fast disk gets `Tier::Full` instead.
+    pub fn lacks_space(&self, node: NodeId) -> bool {
+        !self.roles.contains_key(&node)
+            && self.disk_kinds.get(&node).is_some_and(|record| record.free_bytes_needed.is_some())
+    }
+
+    /// Returns whether a move of the group to `target` needs a disk that `lacks_space`.
+    pub fn waits_for_space(&self, record: &GroupRecord, target: &[NodeId]) -> bool {
+        target.iter().any(|node| !record.voters.contains(node) && self.lacks_space(*node))
+    }
+
     /// Returns the nodes that groups prefer.
     pub fn fast_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.roles.iter().filter(|(_, role)| role.tier == Tier::Fast).map(|(node, _)| *node)

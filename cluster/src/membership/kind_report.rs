@@ -1,12 +1,15 @@
-//! Records the kind of this node's disk, and whether a fast disk has filled up (docs/internals/nodes.md).
-//! Invariant: nothing is committed while the record is correct, before format level 3, or in a cluster of hard disks.
+//! Records the kind of this node's disk, and whether it lacks space for groups (docs/internals/nodes.md).
+//! Invariant: nothing is committed while the record is correct, before format level 3, or in a cluster of hard disks that
+//! have always had space.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_storage_engine::StorageEngine;
+use tokio::time::Instant;
 
+use crate::client::placement::Placement;
 use crate::error::Result;
 use crate::id::NodeId;
 use crate::metadata::command::Change;
@@ -22,6 +25,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MARGIN_DIVISOR: u64 = 20;
 const MARGIN_BYTES_MAX: u64 = 2 << 30;
 
+/// For how long an ordinary disk is avoided, even if it has space again. That space may only be what a move freed when it
+/// was called off.
+const SHORTAGE_LIFETIME: Duration = Duration::from_hours(1);
+
+/// The last time that an ordinary disk had no space for a group.
+#[derive(Clone, Copy)]
+struct Shortage {
+    needed_bytes: u64,
+    at: Instant,
+}
+
 #[derive(Clone)]
 pub(crate) struct KindReport {
     pub parts: NodeComponents,
@@ -32,15 +46,16 @@ pub(crate) struct KindReport {
 impl KindReport {
     /// Runs until dropped.
     pub async fn run(self) {
+        let mut shortage = None;
         loop {
-            if let Err(error) = self.update_record().await {
+            if let Err(error) = self.update_record(&mut shortage).await {
                 tracing::debug!(%error, "cannot record the kind of this disk; trying again");
             }
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    async fn update_record(&self) -> Result<()> {
+    async fn update_record(&self, shortage: &mut Option<Shortage>) -> Result<()> {
         let node = self.parts.node;
         let placement = self.parts.placement.current();
         let is_member = placement.nodes.get(&node).is_some_and(|record| record.state != NodeState::Removed);
@@ -50,18 +65,29 @@ impl KindReport {
         if !is_member || disk.failure.is_some() || self.parts.metadata.level() < SystemChange::DISK_KIND_LEVEL {
             return Ok(());
         }
-        if !should_record_kind(self.kind, node, &placement.disk_kinds) {
-            return Ok(());
-        }
         let unknown = DiskKindRecord { node, kind: DiskKind::Unknown, free_bytes_needed: None };
         let recorded = placement.disk_kinds.get(&node).copied().unwrap_or(unknown);
         let free_bytes_needed = if placement.roles.contains_key(&node) {
             let database_bytes = || self.engine.metadata_store().database_bytes();
             let free_bytes = if disk.accepts_objects { disk.available_bytes } else { 0 };
             free_bytes_needed(recorded.free_bytes_needed, free_bytes, disk.total_bytes, refused_bytes, database_bytes)
+        } else if placement.nodes.len() > 1 {
+            let needed_bytes = if !disk.accepts_objects {
+                // A full disk would also refuse a group that arrives as a log, without a snapshot.
+                refused_bytes.max(margin_bytes(disk.total_bytes))
+            } else if refused_bytes > 0 && !self.is_taking_a_group(&placement) {
+                refused_bytes
+            } else {
+                0
+            };
+            *shortage = current_shortage(*shortage, needed_bytes, Instant::now());
+            shortage.map(|shortage| shortage.needed_bytes)
         } else {
             None
         };
+        if free_bytes_needed.is_none() && !should_record_kind(self.kind, node, &placement.disk_kinds) {
+            return Ok(());
+        }
         let current = DiskKindRecord { node, kind: self.kind, free_bytes_needed };
         if current != recorded {
             tracing::info!(
@@ -75,12 +101,36 @@ impl KindReport {
         }
         Ok(())
     }
+
+    /// Returns whether a move to this disk is under way. A report would call it off too, and groups that fit one at a
+    /// time would never arrive.
+    fn is_taking_a_group(&self, placement: &Placement) -> bool {
+        let groups = &self.parts.groups;
+        let mut incoming = placement.groups.values().filter(|record| record.is_moving_to(self.parts.node));
+        groups.is_receiving_snapshot()
+            || incoming.any(|record| groups.find(record.group).is_some_and(|group| group.applied_index().is_some()))
+    }
 }
 
 /// Returns whether the kind should be recorded. A hard disk is recorded only once there is an SSD, or to correct its
 /// record.
 fn should_record_kind(kind: DiskKind, node: NodeId, recorded: &BTreeMap<NodeId, DiskKindRecord>) -> bool {
     kind != DiskKind::Hdd || recorded.values().any(|record| record.node == node || record.kind == DiskKind::Ssd)
+}
+
+fn margin_bytes(total_bytes: u64) -> u64 {
+    (total_bytes / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX)
+}
+
+/// Returns the shortage that applies now. `needed_bytes` is 0 unless the disk has just lacked space. The size changes only
+/// if it has doubled, because each change of the record makes the cluster plan again.
+fn current_shortage(last: Option<Shortage>, needed_bytes: u64, now: Instant) -> Option<Shortage> {
+    let last = last.filter(|last| now < last.at + SHORTAGE_LIFETIME);
+    if needed_bytes == 0 {
+        return last;
+    }
+    let kept_bytes = last.map(|last| last.needed_bytes).filter(|bytes| *bytes > needed_bytes / 2);
+    Some(Shortage { needed_bytes: kept_bytes.unwrap_or(needed_bytes), at: now })
 }
 
 /// Returns how much free space a full fast disk needs before groups return, or `None` if it is not full. Groups that
@@ -93,7 +143,7 @@ fn free_bytes_needed(
     refused_bytes: u64,
     database_bytes: impl FnOnce() -> u64,
 ) -> Option<u64> {
-    let margin_bytes = (total_bytes / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX);
+    let margin_bytes = margin_bytes(total_bytes);
     let is_full = free_bytes < recorded.unwrap_or(margin_bytes.max(refused_bytes));
     is_full.then(|| recorded.unwrap_or_else(|| refused_bytes.saturating_add(2 * (database_bytes() + margin_bytes))))
 }
@@ -113,6 +163,20 @@ mod tests {
     fn a_group_that_does_not_fit_neither_waits_nor_tries_again() {
         assert_eq!(free_bytes_needed(None, 700, 1000, 800, || 300), Some(1500));
         assert_eq!(free_bytes_needed(Some(1500), 1000, 1000, 0, || 0), Some(1500));
+    }
+
+    #[test]
+    fn a_shortage_ends_an_hour_after_the_last_refusal_and_rarely_changes_its_size() {
+        let start = Instant::now();
+        let last_of = |refusals: &[(u64, u64)]| {
+            let next = |last, (minutes, bytes): &(u64, u64)| {
+                current_shortage(last, *bytes, start + Duration::from_mins(*minutes))
+            };
+            refusals.iter().fold(None, next).map(|shortage| shortage.needed_bytes)
+        };
+        assert_eq!([last_of(&[(0, 800), (59, 0)]), last_of(&[(0, 800), (60, 0)])], [Some(800), None]);
+        assert_eq!(last_of(&[(0, 800), (30, 1500), (40, 10), (99, 0)]), Some(800));
+        assert_eq!([last_of(&[(0, 800), (1, 1600)]), last_of(&[(0, 800), (60, 10)])], [Some(1600), Some(10)]);
     }
 
     #[test]

@@ -52,6 +52,8 @@ pub struct NodeView {
     /// `false` if the node has been away for so long that its replicas have to be created elsewhere.
     pub up: bool,
     pub role: DiskRole,
+    /// The disk is full, or cannot fit a group. It keeps its replicas, and is the last choice for new ones.
+    pub lacks_space: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +96,7 @@ pub fn targets(
     if has_groups_with_bytes {
         // A group with blobs outside volumes would take its large objects along to a fast disk.
         for node in &mut nodes {
+            node.lacks_space |= node.role.tier == Tier::Full;
             node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
         }
     }
@@ -292,12 +295,13 @@ impl NodeView {
         };
         let zone = record.zone.clone();
         let role = DiskRole::default();
-        Self { node: record.node, host: record.host, zone, weight: record.weight, state, up, role }
+        Self { node: record.node, host: record.host, zone, weight: record.weight, state, up, role, lacks_space: false }
     }
 
-    /// Like `from_record`, with the role of the disk.
+    /// Like `from_record`, with the role of the disk and its lack of space.
     pub fn in_placement(placement: &Placement, record: &NodeRecord, up: bool) -> Self {
-        Self { role: placement.role(record.node), ..Self::from_record(record, up) }
+        let role = placement.role(record.node);
+        Self { role, lacks_space: placement.lacks_space(record.node), ..Self::from_record(record, up) }
     }
 
     /// Whether groups and volumes may be placed on the node.

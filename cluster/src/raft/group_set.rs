@@ -25,6 +25,7 @@ use super::promise::VoteRestriction;
 use super::read_ahead::ReadAheadBudget;
 use super::snapshot_file::SnapshotFiles;
 use super::snapshot_install;
+use super::snapshot_receive::SnapshotReceiver;
 use crate::blocking;
 use crate::data::{BlobChanges, RepairRate};
 use crate::error::{Error, ErrorKind, Result};
@@ -68,6 +69,7 @@ pub struct GroupSet {
     options: GroupSetOptions,
     config: Arc<Config>,
     network: Arc<Network>,
+    receiver: Arc<SnapshotReceiver>,
     system: Arc<Group>,
     /// All groups except the system group.
     owner_groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
@@ -86,6 +88,7 @@ impl GroupSet {
         let config = options.raft.to_config(&options.cluster_name)?;
         let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
+        let receiver = Arc::new(SnapshotReceiver::new(options.snapshot_files.clone(), options.repair_rate.clone()));
         let owner_groups = RwLock::default();
         let changing = Mutex::default();
         let background_changes = Mutex::default();
@@ -93,6 +96,7 @@ impl GroupSet {
             options,
             config,
             network,
+            receiver,
             system,
             owner_groups,
             changing,
@@ -209,6 +213,14 @@ impl GroupSet {
 
     pub(super) fn snapshot_files(&self) -> &SnapshotFiles {
         &self.options.snapshot_files
+    }
+
+    pub(super) fn snapshot_receiver(&self) -> &Arc<SnapshotReceiver> {
+        &self.receiver
+    }
+
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.receiver.is_receiving()
     }
 
     pub(crate) fn repair_rate(&self) -> &Arc<RepairRate> {

@@ -43,7 +43,7 @@ const ANSWERED_EARLY_MAX: usize = 1024;
 
 /// Adds the handlers of the groups to `handlers`.
 pub fn serve_groups(groups: &Arc<GroupSet>, handlers: Handlers) -> Handlers {
-    let receiver = Arc::new(SnapshotReceiver::new(groups.snapshot_files().clone(), groups.repair_rate().clone()));
+    let receiver = groups.snapshot_receiver();
     let answered_early = Arc::new(Semaphore::new(ANSWERED_EARLY_MAX));
     let service = |serve: fn(&Service, NodeId, Bytes) -> Result<Answer>| {
         let service =

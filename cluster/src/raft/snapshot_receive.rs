@@ -174,6 +174,11 @@ impl SnapshotReceiver {
         Self { files, rate, slots: Mutex::default() }
     }
 
+    /// Returns whether an accepted snapshot is arriving, or is being installed.
+    pub fn is_receiving(&self) -> bool {
+        self.slots.lock().by_group.values().any(|slot| !matches!(slot, Slot::Opening))
+    }
+
     /// Checks whether a transfer could begin.
     pub fn admit(&self, group: GroupId) -> Result<()> {
         self.slots.lock().admit(group)

@@ -104,7 +104,6 @@ pub async fn send(
         Err(Failure::Offer(error)) => {
             if error.kind() == ErrorKind::Full {
                 warn_of_lacking_space(target, &error);
-                sent.record_refused_offer(target.group, target.peer);
             }
             error
         }
@@ -167,7 +166,12 @@ async fn offer_and_transfer(
 async fn offer(target: &PeerGroup, method: Method, vote: Vote, bytes: u64) -> Result<u64> {
     let deadline = Instant::now() + RETRY_TIME_MAX;
     loop {
-        match begin(target, method, vote, bytes).await {
+        let answer = begin(target, method, vote, bytes).await;
+        // Recorded at once, because the move may be called off before the time is up.
+        if answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Full) {
+            target.network.sent.record_refused_offer(target.group, target.peer);
+        }
+        match answer {
             Ok(transfer) => return Ok(transfer),
             Err(error) if Instant::now() >= deadline => return Err(Failure::Offer(error)),
             Err(_) => sleep(RETRY_PAUSE).await,

@@ -43,7 +43,8 @@ impl DiskKind {
 pub struct DiskKindRecord {
     pub node: NodeId,
     pub kind: DiskKind,
-    /// Set when a fast disk has filled up. Groups avoid the disk until this many bytes are free.
+    /// Set when the disk has filled up, or cannot fit a group. Groups avoid a fast disk until this many bytes are free, and
+    /// any other until it withdraws the figure.
     pub free_bytes_needed: Option<u64>,
 }
 

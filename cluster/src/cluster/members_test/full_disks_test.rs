@@ -1,4 +1,5 @@
-//! Another program fills a file system that all disks share: reads go on, and writes are refused as `Full`.
+//! Another program fills disks. If it fills all of them, reads go on and writes are refused as `Full`. If it fills the
+//! target of a move, the group goes to another disk.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,6 +11,10 @@ use tokio::time::sleep;
 use super::{FIRST, Nodes, WAIT_MAX, get, make_bucket, put};
 use crate::error::ErrorKind;
 use crate::id::{BucketId, GroupId, NodeId, UserId};
+use crate::metadata::command::Change;
+use crate::metadata::membership::{NodeState, NodeUpdate};
+use crate::metadata::outcome::Outcome;
+use crate::metadata::system_change::SystemChange;
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -94,4 +99,39 @@ async fn a_cluster_with_volumes_refuses_as_full_once_it_has_polled_its_disks() {
         |node: NodeId| nodes.on(node).data().check_space().is_err_and(|error| error.kind() == ErrorKind::Full);
     nodes.wait("every node knows that the disks are full", || ALL.into_iter().all(is_full)).await;
     check_until_space_is_free(nodes, bucket).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_that_wait_for_a_full_disk_go_to_one_with_space() {
+    let (full, spare) = (NodeId(4), NodeId(5));
+    let update = async |nodes: &Nodes, node, update| {
+        let change = Change::System(SystemChange::UpdateNode { node, update });
+        assert_eq!(nodes.on(FIRST).metadata().commit(change).await.unwrap(), Outcome::Done);
+    };
+    let weight = |weight| NodeUpdate { weight: Some(weight), ..NodeUpdate::default() };
+    let (mut nodes, bucket, _) = with_object(Level::NEWEST).await;
+    for node in [full, spare] {
+        nodes.admit(node).await;
+        update(&nodes, node, weight(0)).await;
+        nodes.run(node).await;
+    }
+    nodes.placed_on(&[1, 2, 3]).await;
+    nodes.faults[&full].nearly_full.store(true, Ordering::Relaxed);
+    nodes.on(full).engine().disk().health().refresh().unwrap();
+    nodes.wait("the lack of space is recorded", || nodes.on(FIRST).placement().lacks_space(full)).await;
+
+    update(&nodes, full, weight(100)).await;
+    update(&nodes, NodeId(3), NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() }).await;
+    let waits = || nodes.on(FIRST).placement().groups.values().any(|record| record.target.contains(&full));
+    nodes.wait("a group waits for the only disk that is left", waits).await;
+    update(&nodes, spare, weight(100)).await;
+    nodes.placed_on(&[1, 2, 5]).await;
+    assert_eq!(get(nodes.on(spare), bucket, "kept").await.unwrap(), body());
+
+    nodes.faults[&full].nearly_full.store(false, Ordering::Relaxed);
+    nodes.stop(full).await;
+    nodes.run(full).await;
+    let has_groups = || nodes.on(FIRST).placement().groups.values().any(|record| record.voters.contains(&full));
+    nodes.wait("the disk gets groups once it has restarted with space", has_groups).await;
+    nodes.stop_all().await;
 }

@@ -132,6 +132,7 @@ mod tests {
                 state,
                 up,
                 role: Default::default(),
+                lacks_space: false,
             });
             if !empty {
                 let voters = vec![node];

@@ -30,11 +30,13 @@ pub fn next_targets<'a>(
     let moving = placement.groups.values().filter(|record| !record.is_settled());
     let mut moves: BTreeMap<GroupId, BTreeSet<HostId>> =
         moving.map(|record| (record.group, hosts_of(record, &record.target))).collect();
-    let is_stalled = |record: &GroupRecord| {
+    // A move may never end if its group has no majority, or its target has no space.
+    let is_stalled = |record: &GroupRecord, target: &[NodeId]| {
         record.voters.iter().filter(|voter| !down.contains(voter)).count() < majority(record.voters.len())
+            || placement.waits_for_space(record, target)
     };
-    let stalled: BTreeSet<GroupId> =
-        placement.groups.values().filter(|record| is_stalled(record)).map(|record| record.group).collect();
+    let stalling = placement.groups.values().filter(|record| is_stalled(record, &record.target));
+    let mut stalled: BTreeSet<GroupId> = stalling.map(|record| record.group).collect();
     // A repair replaces a voter that is down. It does not wait for other moves, which may take hours for large groups.
     let is_repair = |record: &GroupRecord, target: &[NodeId]| {
         record.voters.iter().any(|voter| down.contains(voter) && !target.contains(voter))
@@ -56,10 +58,10 @@ pub fn next_targets<'a>(
             continue;
         }
         let hosts = hosts_of(record, target);
-        // The move of a group without a majority may never end, so it holds up only other such groups.
+        let will_stall = is_stalled(record, target);
+        // A stalled move holds up only other such moves.
         let is_counted = |other: &GroupId| {
-            (stalled.contains(group) || !stalled.contains(other))
-                && (!is_repair(record, target) || repairs.contains(other))
+            (will_stall || !stalled.contains(other)) && (!is_repair(record, target) || repairs.contains(other))
         };
         let counted = || moves.iter().filter(|(other, _)| is_counted(other));
         let is_at_limit = |host: &HostId| counted().filter(|(_, others)| others.contains(host)).count() >= MOVES_MAX;
@@ -69,6 +71,11 @@ pub fn next_targets<'a>(
         moves.insert(*group, hosts);
         if is_repair(record, target) {
             repairs.insert(*group);
+        }
+        if will_stall {
+            stalled.insert(*group);
+        } else {
+            stalled.remove(group);
         }
         next.push((record, target.clone()));
     }
@@ -82,6 +89,7 @@ mod tests {
     use crate::client::placement::Placement;
     use crate::id::{GroupId, HostId, NodeId};
     use crate::metadata::membership::GroupRecord;
+    use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
     use crate::placement::mover::move_limits::next_targets;
     use crate::testing::node_record;
 
@@ -167,6 +175,19 @@ mod tests {
         for _ in 0..5 {
             cluster.plan([1, 3, 5], [3, 4, 5]);
         }
+        assert_eq!(cluster.round(), [6, 7, 8, 9]);
+    }
+
+    #[test]
+    fn repairs_that_wait_for_space_do_not_hold_up_the_others() {
+        let mut cluster = Cluster::new(8);
+        cluster.down.insert(NodeId(1));
+        for target in [4, 5] {
+            (0..5).for_each(|_| cluster.plan([1, 2, 3], [2, 3, target]));
+        }
+        assert_eq!(cluster.round(), [1, 2, 3, 4]);
+        let full = DiskKindRecord { node: NodeId(4), kind: DiskKind::Hdd, free_bytes_needed: Some(1 << 30) };
+        cluster.placement.disk_kinds = BTreeMap::from([(full.node, full)]).into();
         assert_eq!(cluster.round(), [6, 7, 8, 9]);
     }
 

@@ -92,8 +92,8 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
         }
         return Step::ChangeVoters(target);
     }
-    // Until now, the learner of a former target had to follow the group: after a split that it has missed, its disk could not
-    // open the new group.
+    // The learner of a former target follows the group until the move ends. If it missed a split, its disk could not open
+    // the new group.
     if let Some(node) = observed.learners.iter().find(|node| !wanted.contains(node)) {
         return Step::RemoveLearner(*node);
     }

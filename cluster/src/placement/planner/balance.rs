@@ -24,15 +24,17 @@ pub fn rebalance(layout: &mut Layout<'_>) {
         // Nodes below their share come first, then nodes that may take one more. The loop ends if the rules permit no
         // move.
         while layout.count(disk) > layout.share(disk).ceil {
-            let below_share = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).floor);
-            let below_ceiling = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).ceil);
+            let below_share =
+                emptiest_first(layout, |layout, to| layout.has_space(to) && layout.count(to) < layout.share(to).floor);
+            let below_ceiling =
+                emptiest_first(layout, |layout, to| layout.has_space(to) && layout.count(to) < layout.share(to).ceil);
             if !shift(layout, &[disk], &below_share) && !shift(layout, &[disk], &below_ceiling) {
                 break;
             }
         }
     }
     for disk in 0..layout.disk_count() {
-        while layout.count(disk) < layout.share(disk).floor {
+        while layout.has_space(disk) && layout.count(disk) < layout.share(disk).floor {
             let mut sources = emptiest_first(layout, |layout, from| layout.count(from) > layout.share(from).floor);
             sources.reverse();
             if !shift(layout, &sources, &[disk]) {
@@ -105,6 +107,9 @@ fn emptiest_first(layout: &Layout<'_>, predicate: impl Fn(&Layout<'_>, usize) ->
 
 /// Moves one replica from a node of `from` to a node of `to`, if possible without a copy, and if possible in one step.
 fn shift(layout: &mut Layout<'_>, from: &[usize], to: &[usize]) -> bool {
+    if to.is_empty() {
+        return false;
+    }
     let any = |layout: &Layout<'_>, from, to| layout.cheapest(from, to);
     shift_freely(layout, from, to) || move_directly(layout, from, to, any) || move_by_chain(layout, from, to, any)
 }

@@ -92,6 +92,7 @@ mod tests {
             state: NodeState::Active,
             up: true,
             role: Default::default(),
+            lacks_space: false,
         };
         of.iter().map(view).collect()
     }

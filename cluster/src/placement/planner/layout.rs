@@ -27,7 +27,32 @@ struct Placed {
     holders: Vec<usize>,
     /// Previous holders. Moving a replica away from one of them costs a copy, and moving it back saves one.
     previous_holders: Vec<usize>,
+    /// The disks that have the group now, and so need no space for it.
+    voters: Vec<usize>,
     is_new: bool,
+}
+
+impl Placed {
+    /// Starts from the group's target. A move to a disk that lacks space is called off, so the nearest voter that
+    /// would have left counts as a holder again.
+    fn new(topology: &Topology, view: &GroupView) -> Self {
+        let disks = |nodes: &[NodeId]| -> BTreeSet<usize> {
+            nodes.iter().filter_map(|node| topology.index_of(*node)).collect()
+        };
+        let (voters, target) = (disks(&view.voters), disks(&view.target));
+        let refusing: BTreeSet<usize> =
+            target.difference(&voters).copied().filter(|disk| topology.get(*disk).lacks_space).collect();
+        let mut holders: Vec<usize> = target.difference(&refusing).copied().collect();
+        for refused in refusing.iter().map(|disk| topology.get(*disk)) {
+            let distance =
+                |disk: &&usize| (topology.get(**disk).zone != refused.zone, topology.get(**disk).host != refused.host);
+            let nearest = voters.iter().filter(|disk| !holders.contains(disk)).min_by_key(distance).copied();
+            holders.extend(nearest);
+        }
+        holders.sort_unstable();
+        let voters = voters.into_iter().collect();
+        Self { group: view.group, previous_holders: holders.clone(), holders, voters, is_new: view.is_new }
+    }
 }
 
 /// Why a group needs a replica on a disk. A group is filled in the order of the variants, so that no domain stays below
@@ -43,14 +68,7 @@ enum Need {
 impl<'a> Layout<'a> {
     /// Starts with the current placement, without the replicas that the rules do not permit.
     pub fn from_current(topology: &'a Topology, groups: &[&GroupView], spread: Spread<'a>) -> Self {
-        let place = |view: &&GroupView| {
-            let mut previous_holders: Vec<usize> =
-                view.target.iter().filter_map(|node| topology.index_of(*node)).collect();
-            previous_holders.sort_unstable();
-            previous_holders.dedup();
-            Placed { group: view.group, holders: previous_holders.clone(), previous_holders, is_new: view.is_new }
-        };
-        let groups: Vec<Placed> = groups.iter().map(place).collect();
+        let groups: Vec<Placed> = groups.iter().map(|view| Placed::new(topology, view)).collect();
         let mut groups_by_disk = vec![BTreeSet::new(); topology.len()];
         for (number, placed) in groups.iter().enumerate() {
             for disk in &placed.holders {
@@ -65,7 +83,7 @@ impl<'a> Layout<'a> {
         layout
     }
 
-    /// Adds the missing replicas of every group, on the nodes that are furthest below their share.
+    /// Adds the missing replicas of every group, on the nodes that have space and are furthest below their share.
     pub fn fill(&mut self) {
         for group in 0..self.groups.len() {
             while self.groups[group].holders.len() < self.spread.replicas {
@@ -75,6 +93,7 @@ impl<'a> Layout<'a> {
                     let fill_b = self.fill_class(*b);
                     need_a
                         .cmp(need_b)
+                        .then(self.lacks_space(group, *a).cmp(&self.lacks_space(group, *b)))
                         .then(fill_a.0.cmp(&fill_b.0))
                         .then(fill_a.1.total_cmp(&fill_b.1))
                         .then_with(|| self.tie_breaker(group, *a).cmp(&self.tie_breaker(group, *b)))
@@ -96,6 +115,11 @@ impl<'a> Layout<'a> {
 
     pub fn share(&self, disk: usize) -> Share {
         self.shares[disk]
+    }
+
+    /// Returns whether balancing may add replicas to a disk.
+    pub fn has_space(&self, disk: usize) -> bool {
+        !self.topology.get(disk).lacks_space
     }
 
     /// Returns how full a disk is in relation to its share.
@@ -189,6 +213,7 @@ impl<'a> Layout<'a> {
             && !self.holds(group, to)
             && disks[from].min == 0
             && disks[to].max > 0
+            && !self.lacks_space(group, to)
             && (source.zone == destination.zone || may_change_zone())
             && (source.host == destination.host || may_change_host())
     }
@@ -280,6 +305,10 @@ impl<'a> Layout<'a> {
         let share = self.shares[disk];
         let class = u8::from(count >= share.floor) + u8::from(count >= share.ceil);
         (class, (count as f64 + 0.5) / share.ideal)
+    }
+
+    fn lacks_space(&self, group: usize, disk: usize) -> bool {
+        !self.has_space(disk) && !self.groups[group].voters.contains(&disk)
     }
 
     fn holds(&self, group: usize, disk: usize) -> bool {

@@ -7,6 +7,7 @@ mod kinds;
 mod minimum;
 mod mirror;
 mod scale;
+mod space;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -21,7 +22,16 @@ const REPLICATION: usize = 3;
 fn node(id: u64, zone: &str, weight: u32) -> NodeView {
     let node = NodeId(id);
     let host = HostId(id);
-    NodeView { node, host, zone: zone.to_owned(), weight, state: NodeState::Active, up: true, role: Default::default() }
+    NodeView {
+        node,
+        host,
+        zone: zone.to_owned(),
+        weight,
+        state: NodeState::Active,
+        up: true,
+        role: Default::default(),
+        lacks_space: false,
+    }
 }
 
 fn on_host(first: u64, view: NodeView) -> NodeView {

@@ -233,6 +233,7 @@ mod tests {
             state: NodeState::Active,
             up: true,
             role: Default::default(),
+            lacks_space: false,
         };
         Topology::new(&(1..).zip(disks).map(view).collect::<Vec<_>>())
     }

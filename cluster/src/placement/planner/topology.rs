@@ -13,6 +13,7 @@ pub struct Disk {
     pub zone: usize,
     pub weight: f64,
     pub tier: Tier,
+    pub lacks_space: bool,
 }
 
 /// A host with disks that take replicas. Its nodes are lost together.
@@ -54,7 +55,14 @@ impl Topology {
                 hosts.len() - 1
             });
             hosts[host].disks.push(disks.len());
-            disks.push(Disk { node: view.node, host, zone: hosts[host].zone, weight, tier });
+            disks.push(Disk {
+                node: view.node,
+                host,
+                zone: hosts[host].zone,
+                weight,
+                tier,
+                lacks_space: view.lacks_space,
+            });
         }
         Self { disks, hosts, zones }
     }
@@ -62,9 +70,7 @@ impl Topology {
     /// Returns only the disks of one host.
     pub fn on_host(&self, host: usize) -> Self {
         let on_host = self.disks.iter().filter(|disk| disk.host == host);
-        let disks: Vec<Disk> = on_host
-            .map(|disk| Disk { node: disk.node, host: 0, zone: 0, weight: disk.weight, tier: disk.tier })
-            .collect();
+        let disks: Vec<Disk> = on_host.map(|disk| Disk { host: 0, zone: 0, ..*disk }).collect();
         let host = Host { host: self.hosts[host].host, zone: 0, disks: (0..disks.len()).collect() };
         Self { disks, hosts: vec![host], zones: vec![vec![0]] }
     }
@@ -156,6 +162,7 @@ mod tests {
             state: NodeState::Active,
             up: true,
             role: Default::default(),
+            lacks_space: false,
         };
         Topology::new(&zones.iter().enumerate().map(view).collect::<Vec<_>>())
     }
@@ -179,6 +186,7 @@ mod tests {
             state: NodeState::Active,
             up: true,
             role: Default::default(),
+            lacks_space: false,
         };
         let nodes = [view(1, 1, "a"), view(2, 1, "a"), view(3, 1, "other"), view(4, 4, "b"), view(5, 5, "b")];
         let topology = Topology::new(&nodes);

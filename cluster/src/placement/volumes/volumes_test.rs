@@ -58,7 +58,16 @@ impl Machines {
             incoming: Default::default(),
         });
         self.disks.push(DiskView {
-            node: NodeView { node, host, zone, weight: 100, state, up: true, role: Default::default() },
+            node: NodeView {
+                node,
+                host,
+                zone,
+                weight: 100,
+                state,
+                up: true,
+                role: Default::default(),
+                lacks_space: false,
+            },
             is_away: false,
             space,
         });

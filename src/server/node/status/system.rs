@@ -335,7 +335,7 @@ impl System for HostSystem {
                 .chain(stopped_mirror)
                 .chain(self.survivor.warning())
                 .chain(warnings::layout_warnings(&cluster_safety))
-                .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
+                .chain(nodes.iter().filter_map(|node| warnings::no_space_for_groups(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| warnings::slow_disks(&serving, &nodes)))
                 .chain(nodes.iter().filter_map(|node| warnings::stuck_disk(node)))
                 .chain(nodes.iter().filter_map(|node| warnings::filled_by_other_programs(node)))

@@ -158,10 +158,22 @@ fn few_hard_disks(safety: &Safety) -> Option<String> {
     ))
 }
 
-pub(super) fn full_fast_disk(node: &LocalNode) -> Option<String> {
-    let needed_mib = node.cluster.placement().disk_kinds.get(&node.number())?.free_bytes_needed? >> 20;
+/// Returns a warning if groups avoid a fast disk, or if a move waits for space on an ordinary one.
+pub(super) fn no_space_for_groups(node: &LocalNode) -> Option<String> {
+    let (placement, number) = (node.cluster.placement(), node.number());
+    let needed_bytes = placement.disk_kinds.get(&number)?.free_bytes_needed?;
+    let needed_mib = needed_bytes.div_ceil(1 << 20);
     let disk = node.data_dir.display();
-    Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
+    if !placement.lacks_space(number) {
+        return Some(format!(
+            "the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"
+        ));
+    }
+    let is_awaited = placement.groups.values().any(|record| record.is_moving_to(number));
+    let is_short = node.cluster.engine().disk().health().status().available_bytes < needed_bytes;
+    (is_awaited && is_short).then(|| {
+        format!("a group waits for space on the disk of {disk}: it needs at least {needed_mib} MiB free for objects")
+    })
 }
 
 /// Returns a warning for each slow disk of the cluster, as `observer` sees it. `local_nodes` are the nodes of this
