@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+SYSTEM_PYTHON = Path("/usr/bin/python3")
 DEBIAN_PACKAGES = ["rclone", "restic"]
 CONDA_PACKAGES = [
     "minio-server=2025.01.20.14.49.07",
@@ -88,14 +89,23 @@ def install(root: Path, refresh: bool = False) -> Clients:
 
 
 def _install_python(folder: Path, requirements: Path) -> None:
+    python = _fastest_python()
     try:
-        _run([sys.executable, "-m", "venv", str(folder)], "python3 -m venv")
+        _run([python, "-m", "venv", str(folder)], "python3 -m venv")
     except InstallError:
         # Debian has ensurepip in a separate package.
         _run_as_root(["apt-get", "install", "-y", "python3-venv"])
-        _run([sys.executable, "-m", "venv", "--clear", str(folder)], "sudo apt-get install -y python3-venv")
+        _run([python, "-m", "venv", "--clear", str(folder)], "sudo apt-get install -y python3-venv")
     command = [str(folder / "bin" / "pip"), "install", "--quiet", "--disable-pip-version-check", "-r", str(requirements)]
     _run(command, " ".join(command))
+
+
+def _fastest_python() -> str:
+    """Prefers the distribution's build of this version. It is optimised with a profile, which builds of pyenv are not."""
+    check = f"import ensurepip, sys; sys.exit(sys.version_info[:2] != {sys.version_info[:2]})"
+    if SYSTEM_PYTHON.exists() and subprocess.run([SYSTEM_PYTHON, "-c", check], capture_output=True, check=False).returncode == 0:
+        return str(SYSTEM_PYTHON)
+    return sys.executable
 
 
 def _install_javascript(folder: Path) -> None:
