@@ -193,6 +193,7 @@ impl Fleet {
             assert!(begun.elapsed() < WAIT_MAX, "group {group} is not split: {answer:?}");
             // The request is refused while the split is running.
             answer = Some(self.members[0].admin(&["group", "split", &group.to_string()]));
+            sleep(POLL);
         }
     }
 

@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 
 use crate::fleet::Fleet;
 use crate::member::{FleetOptions, Member};
-use crate::until::until;
+use crate::until::eventually;
 use crate::user::User;
 
 const MACHINES: usize = 11;
@@ -51,7 +51,7 @@ async fn eleven_machines_notice_a_lost_disk_and_a_lost_machine_and_start_again_t
 
 /// Waits until all running machines agree on which disks are down, and on this number of them.
 async fn wait_until_all_count_as_down(fleet: &Fleet, disks: usize) {
-    until(&format!("all machines count the same {disks} disks as down"), async || {
+    eventually(&format!("all machines count the same {disks} disks as down"), async || {
         let running = fleet.members.iter().filter(|member| member.is_running());
         let opinions: BTreeSet<Option<Vec<u64>>> = block_in_place(|| running.map(disks_down).collect());
         opinions.len() == 1 && opinions.iter().flatten().any(|down| down.len() == disks)

@@ -350,8 +350,11 @@ impl Member {
             // another member runs.
             let mut inside = Command::new("nsenter");
             inside.arg(format!("--net=/run/netns/{}", network.namespace(self.number))).arg(command.get_program());
-            for (name, _) in command.get_envs().filter(|(_, value)| value.is_none()) {
-                inside.env_remove(name);
+            for (name, value) in command.get_envs() {
+                match value {
+                    Some(value) => inside.env(name, value),
+                    None => inside.env_remove(name),
+                };
             }
             inside.current_dir(std::env::temp_dir()).stdin(std::process::Stdio::null());
             command = inside;

@@ -86,6 +86,9 @@ impl Region {
                     let client = &clients[random.random_range(0..clients.len())];
                     if let Some(version) = write_once(client, &mut random).await {
                         acknowledged.lock().unwrap().insert(version);
+                    } else {
+                        // A dead node refuses at once, and the writers would take the processor from its restart.
+                        tokio::time::sleep(Duration::from_millis(50)).await;
                     }
                 }
             });

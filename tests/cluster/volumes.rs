@@ -15,7 +15,7 @@ use tokio::task::block_in_place;
 use crate::fleet::Fleet;
 use crate::member::{FleetOptions, Member};
 use crate::s3_client::pattern;
-use crate::until::until;
+use crate::until::eventually;
 use crate::user::{Stored, User};
 
 const DISKS: usize = 4;
@@ -92,7 +92,7 @@ async fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
         stored.insert(key, body);
     }
     block_in_place(|| fleet.join());
-    until("no machine has a third less than another", async || {
+    eventually("no machine has a third less than another", async || {
         let live = |member: &Member| member.admin(&["status"]).ok()?["chunks"]["live_bytes"].as_u64();
         let held: Option<Vec<u64>> = block_in_place(|| fleet.members.iter().map(live).collect());
         held.is_some_and(|held| held.iter().min().unwrap() * 3 > held.iter().max().unwrap() * 2)

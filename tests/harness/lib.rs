@@ -8,4 +8,5 @@ pub mod disk;
 pub mod http;
 pub mod node;
 pub mod s3_client;
+pub mod search;
 pub mod until;

@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::s3_client::client_with;
+use crate::until::growing_pause;
 
 const READY_MAX: Duration = Duration::from_secs(120);
 const STOP_MAX: Duration = Duration::from_secs(120);
@@ -51,6 +52,8 @@ pub fn onggi() -> Command {
         command.env("ONGGI_CLUSTER_RANGE_ENTRIES_MAX", SMALL_RANGE_ENTRIES_MAX.to_string());
         command.env("ONGGI_CLUSTER_RANGE_CHECK_INTERVAL", format!("{}ms", SMALL_RANGE_CHECK_INTERVAL.as_millis()));
     }
+    // Each command would parse the system's certificates, although the tests bring their own.
+    command.env("SSL_CERT_FILE", "/dev/null").env_remove("SSL_CERT_DIR");
     // Do not read an `onggi.toml` of the source tree.
     command.current_dir(std::env::temp_dir()).stdin(Stdio::null());
     command
@@ -251,7 +254,7 @@ impl Node {
                 return;
             }
             assert!(begun.elapsed() < WAIT_MAX, "timed out after {WAIT_MAX:?}: {what}: {answer:#}");
-            thread::sleep(Duration::from_millis(100));
+            thread::sleep(growing_pause(begun.elapsed()));
         }
     }
 

@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
 
+use crate::search::find_bytes;
 use crate::support::{
     Server, client_with, code, enable_versioning, pattern, server, start, status, test_bucket, unique,
 };
@@ -146,7 +147,7 @@ fn is_on_disk(directory: &Path, marker: &[u8]) -> bool {
         if path.is_dir() {
             is_on_disk(&path, marker)
         } else {
-            std::fs::read(&path).unwrap().windows(marker.len()).any(|window| window == marker)
+            find_bytes(&std::fs::read(&path).unwrap(), marker).is_some()
         }
     })
 }

@@ -34,4 +34,4 @@ mod tagging;
 mod versioning;
 mod websites;
 
-use onggi_harness::s3_client;
+use onggi_harness::{s3_client, search};

@@ -46,4 +46,4 @@ mod waiting;
 mod wind_down;
 mod wrong_clocks;
 
-use onggi_harness::{clock, http, node, s3_client, until};
+use onggi_harness::{clock, http, node, s3_client, search, until};

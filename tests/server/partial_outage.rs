@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::node::Node;
 use crate::place::{FEW_GROUPS, Place, wait_for_copies};
-use crate::until::until;
+use crate::until::eventually;
 
 /// Starts four nodes, by their numbers, and balances their groups.
 pub fn four_nodes(directory: &TempDir, flags: &[&str]) -> (BTreeMap<u64, Place>, BTreeMap<u64, Node>) {
@@ -54,5 +54,5 @@ pub async fn wait_for_partial_outage(node: &Node, user: &str) {
             && status["groups"].as_array().unwrap().iter().any(|group| group["available"] == false)
     });
     // The system group may still be electing a leader. This write can be repeated, even if it commits and reports failure.
-    until("the system group commits", async || node.admin(&["user", "enable", user]).status.success()).await;
+    eventually("the system group commits", async || node.admin(&["user", "enable", user]).status.success()).await;
 }

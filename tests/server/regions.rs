@@ -23,7 +23,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::http::{get, tls_config};
 use crate::node::{Node, error_of};
-use crate::until::until;
+use crate::until::eventually;
 
 const LOCAL: [&str; 2] = ["--set", "regions.allowed_networks=127.0.0.0/8"];
 
@@ -73,13 +73,13 @@ async fn two_clusters_become_regions_of_each_other_until_one_forgets_the_other()
 
     // The removal also applies to open connections.
     assert!(berlin.admin_ok(&["region", "remove", "paris"]).contains("was removed"));
-    until("a removed region is refused", async || regions(&paris)[0]["reached"] == false).await;
+    eventually("a removed region is refused", async || regions(&paris)[0]["reached"] == false).await;
     assert_refused(&paris, &add, "was already used");
 }
 
 /// Waits until the only other region is reached.
 async fn wait_until_reached(node: &Node) {
-    until("the other region is reached", async || {
+    eventually("the other region is reached", async || {
         let region = &regions(node)[0];
         region["reached"] == true && region["problem"] == Value::Null
     })

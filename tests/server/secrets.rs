@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::http::{get, s3, send, signed};
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
+use crate::search::find_bytes;
 
 const MASTER_KEY: &str = "c0ffee11c0ffee22c0ffee33c0ffee44c0ffee55c0ffee66c0ffee77c0ffee88";
 
@@ -171,6 +172,6 @@ pub fn list(directory: &Path, into: &mut Vec<PathBuf>) {
 pub fn find_secret(bytes: &[u8], secrets: &[&[u8]]) -> Option<usize> {
     secrets.iter().position(|secret| {
         let forms = [secret.to_vec(), hex::encode(secret).into_bytes(), STANDARD.encode(secret).into_bytes()];
-        forms.iter().any(|form| bytes.windows(form.len()).any(|window| window == form))
+        forms.iter().any(|form| find_bytes(bytes, form).is_some())
     })
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::http::s3;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, server};
 use crate::s3_client::{access_log, pattern};
-use crate::until::until;
+use crate::until::eventually;
 
 const FLAGS: [&str; 6] = [
     "--set",
@@ -116,7 +116,7 @@ async fn a_backup_has_the_bytes_of_a_tier_and_its_restore_leaves_the_tier_alone(
     for (key, ..) in &objects {
         s3(&restored, Method::DELETE, &format!("/kiln/{key}"), b"").await;
     }
-    until("the restored store has emptied its tier", async || {
+    eventually("the restored store has emptied its tier", async || {
         restored.admin_json(&["tier", "scan", "COLD"])["blobs"] == 0
     })
     .await;
@@ -128,7 +128,7 @@ async fn a_backup_has_the_bytes_of_a_tier_and_its_restore_leaves_the_tier_alone(
     assert_refused(&node, &["tier", "remove", "COLD"], "onggi admin tier drain COLD");
     node.admin_ok(&["tier", "drain", "COLD"]);
     assert_eq!(node.admin_json(&["apply", &path("setup.toml")])["changes"], json!([]));
-    until("the tier is removed", async || node.admin(&["tier", "remove", "COLD"]).status.success()).await;
+    eventually("the tier is removed", async || node.admin(&["tier", "remove", "COLD"]).status.success()).await;
     assert_eq!(remote_keys(&remote).await, [""; 0]);
     node.admin_ok(&["remote", "remove", "far"]);
     for (key, body, _) in &objects {
@@ -143,8 +143,10 @@ async fn a_class_gets_the_code_that_the_disks_can_give() {
     let more = format!("storage.more_data_dirs={}", [2, 3, 4, 5].map(disk).join(","));
     let node = Node::start_in(&directory.path().join("1"), &["--set", &more]);
     s3(&node, Method::PUT, "/kiln", b"").await;
-    until("the disks have joined", async || node.admin(&["tier", "set", "COLD", "--code", "4+1"]).status.success())
-        .await;
+    eventually("the disks have joined", async || {
+        node.admin(&["tier", "set", "COLD", "--code", "4+1"]).status.success()
+    })
+    .await;
     assert_refused(&node, &["tier", "set", "COLD", "--code", "3+1"], "already has another location");
     assert_refused(&node, &["tier", "set", "WIDE", "--code", "8+2"], "would not survive");
     assert_refused(&node, &["tier", "set", "WIDE", "--code", "eight"], "like `8+2`");

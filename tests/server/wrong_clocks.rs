@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::http::{get, s3, send};
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
 use crate::place::{Place, wait_for_copies};
-use crate::until::until;
+use crate::until::{eventually, until};
 
 const DAY: i32 = 86_400;
 
@@ -79,7 +79,7 @@ async fn one_machine_of_three_stops_serving_while_its_clock_is_far_off() {
             kill(wrong);
             wrong = first.start();
         }
-        until("it raises an alarm and leads no group", async || {
+        eventually("it raises an alarm and leads no group", async || {
             admin(&wrong, &clock, &["status"]).is_some_and(|status| {
                 let is_led_elsewhere = |group: &Value| group["leader"].as_u64().is_some_and(|leader| leader != 1);
                 has_alarm(&status, "OnggiClockWrong")

@@ -28,7 +28,7 @@ impl Changes<'_> {
     fn add(&mut self, name: impl Into<String>, change: impl FnOnce(&mut Wire)) {
         let mut wire = self.signed.clone();
         change(&mut wire);
-        if format!("{wire:?}") != format!("{:?}", self.signed) {
+        if wire != *self.signed {
             self.all.push((name.into(), wire));
         }
     }

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::client::Client;
 use crate::node::Node;
 use crate::partial_outage::{create_apart, four_nodes, wait_for_partial_outage};
-use crate::until::until;
+use crate::until::{eventually, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_leave_a_team_while_its_space_is_unavailable_and_lose_their_shares_in_it() {
@@ -38,8 +38,8 @@ async fn people_leave_a_team_while_its_space_is_unavailable_and_lose_their_share
 
     doomed.into_iter().for_each(Node::kill);
     wait_for_partial_outage(node, "guest").await;
-    until("ed has left", async || node.admin(&["team", "remove", "sales", "ed"]).status.success()).await;
-    until("cho has left", async || node.admin(&["team", "delete", "sales"]).status.success()).await;
+    eventually("ed has left", async || node.admin(&["team", "remove", "sales", "ed"]).status.success()).await;
+    eventually("cho has left", async || node.admin(&["team", "delete", "sales"]).status.success()).await;
 
     let _back = places[&of_space[0]].start();
     until("ed is refused", async || {

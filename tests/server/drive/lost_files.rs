@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use super::client::Client;
 use crate::node::{Node, error_of};
 use crate::place::{Place, three_nodes};
+use crate::search::find_bytes;
 use crate::sync::machine::{Machine, random_bytes};
 use crate::until::until;
 
@@ -34,7 +35,7 @@ fn flip_a_bit_of(place: &Place, node: Node, bytes: &[u8]) -> Node {
     let middle = &bytes[bytes.len() / 2..][..32];
     for extent in extents(place) {
         let mut stored = fs::read(&extent).unwrap();
-        let Some(at) = stored.windows(middle.len()).position(|window| window == middle) else { continue };
+        let Some(at) = find_bytes(&stored, middle) else { continue };
         stored[at] ^= 1;
         fs::write(extent, stored).unwrap();
     }

@@ -17,6 +17,7 @@ use super::client::Client;
 use crate::answer::Answer;
 use crate::drive::place::also_in_a_space;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
+use crate::search::find_bytes;
 
 const RED: Rgb<u8> = Rgb([255, 0, 0]);
 const BLUE: Rgb<u8> = Rgb([0, 0, 255]);
@@ -56,7 +57,7 @@ fn is_on_disk(folder: &Path, bytes: &[u8]) -> bool {
         if path.is_dir() {
             is_on_disk(&path, bytes)
         } else {
-            std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|part| part == bytes)
+            find_bytes(&std::fs::read(path).unwrap_or_default(), bytes).is_some()
         }
     })
 }

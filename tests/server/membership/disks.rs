@@ -19,7 +19,7 @@ use crate::http::get;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
 use crate::place::{NO_MIRROR, wait_until_safe};
 use crate::s3_client::{pattern, with_retries};
-use crate::until::until;
+use crate::until::{growing_pause, until};
 
 /// Joins, elections and moves of groups take seconds; a busy machine may need longer.
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -79,7 +79,7 @@ pub fn wait(what: &str, holds: impl Fn() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < WAIT_MAX, "timed out after {WAIT_MAX:?}: {what}");
-        std::thread::sleep(Duration::from_millis(200));
+        std::thread::sleep(growing_pause(begun.elapsed()));
     }
 }
 

@@ -1,7 +1,6 @@
 //! Tests the loss of more disks than the store tolerates: the operator learns what is lost, backs up the rest, and
 //! continues.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -15,6 +14,7 @@ use crate::drive::client::Client as DriveClient;
 use crate::node::{Node, error_of, onggi};
 use crate::place::wait_until_safe;
 use crate::s3_client::{pattern, with_retries};
+use crate::until::until;
 
 /// Object sizes: inline, replicated, and erasure-coded. Among 25 objects of a size, some are on any given two of four
 /// disks, and some are not.
@@ -65,14 +65,15 @@ fn has_alarm(status: &serde_json::Value) -> bool {
 
 /// A move that the stop interrupts can end after the loss, and make a lost volume readable again. The disks check their
 /// sizes every ten seconds, and the balancing may begin then.
-fn wait_for_end_of_balancing(node: &Node) {
-    let moved_at = Cell::new(Instant::now());
-    node.wait_until("no volume moves any more", &["status"], |status| {
-        if status["safety"]["volumes_moving"] != 0 {
-            moved_at.set(Instant::now());
+async fn wait_for_end_of_balancing(node: &Node) {
+    let mut moved_at = Instant::now();
+    until("no volume moves any more", async || {
+        if node.admin_json(&["status"])["safety"]["volumes_moving"] != 0 {
+            moved_at = Instant::now();
         }
-        moved_at.get().elapsed() > Duration::from_secs(12)
-    });
+        moved_at.elapsed() > Duration::from_secs(12)
+    })
+    .await;
 }
 
 /// Recovers the groups on the first two disks.
@@ -108,7 +109,7 @@ async fn lost_objects_are_listed_left_out_of_a_backup_and_abandoned() {
         ana.put(&format!("/photos/{number}.jpg"), "", &body(2)).await.ok();
     }
     assert_eq!(node.admin_ok(&["lost", "list"]).trim(), "Nothing is lost.");
-    wait_for_end_of_balancing(&node);
+    wait_for_end_of_balancing(&node).await;
     assert!(node.terminate().success());
 
     let mut command = place.command();

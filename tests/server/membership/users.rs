@@ -9,6 +9,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use super::disks::WAIT_MAX;
 use crate::node::Node;
 use crate::s3_client::{client_with, pattern, with_retries};
+use crate::until::growing_pause;
 
 /// There are enough users that every disk has the data of some of them.
 pub const USERS: usize = 12;
@@ -64,6 +65,7 @@ impl Users {
                 return;
             }
             assert!(begun.elapsed() < WAIT_MAX, "{lost:?}");
+            tokio::time::sleep(growing_pause(begun.elapsed())).await;
         }
     }
 

@@ -12,8 +12,9 @@ use super::mirror::{connect_regions, replicate_all, versioned_bucket};
 use super::{LOCAL, assert_refused, cluster};
 use crate::node::{Node, error_of};
 use crate::s3_client::pattern;
+use crate::search::find_bytes;
 use crate::secrets::list;
-use crate::until::until;
+use crate::until::{eventually, until};
 
 /// Returns the id of the version.
 pub(super) async fn put(client: &Client, key: &str, body: &[u8]) -> String {
@@ -84,7 +85,7 @@ fn find_bytes(needle: &[u8], data_dir: &Path) -> Vec<(PathBuf, u64)> {
     let place = |path: PathBuf| {
         // A running node may remove files meanwhile.
         let bytes = fs::read(&path).ok()?;
-        let at = bytes.windows(needle.len()).position(|window| window == needle)?;
+        let at = find_bytes(&bytes, needle)?;
         Some((path, at as u64))
     };
     files.into_iter().filter_map(place).collect()
@@ -127,7 +128,7 @@ async fn dead_letters_are_resent_on_request() {
         let head = home.head_object().bucket("photos").key("k").send().await.unwrap();
         head.replication_status().map(|status| status.as_str().to_owned())
     };
-    until("the version is given up", async || outbox()["dead_letters"] == 1).await;
+    eventually("the version is given up", async || outbox()["dead_letters"] == 1).await;
     assert_eq!(status().await.as_deref(), Some("FAILED"));
     assert_eq!((&outbox()["letters"][0]["key"], &outbox()["versions_behind"]), (&"k".into(), &0.into()));
     assert!(here.admin_ok(&["region", "status"]).contains("run `onggi admin region replay photos` to retry"));

@@ -23,7 +23,7 @@ use crate::http;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
 use crate::s3_client::client_with;
 use crate::secrets::{find_secret, list};
-use crate::until::until;
+use crate::until::{eventually, until};
 
 /// Connects two regions. The region `there` calls its peer "home", and the region `here` calls its peer "there".
 pub(super) fn connect_regions(here: &Node, there: &Node) {
@@ -60,7 +60,7 @@ fn accounts(node: &Node) -> Value {
 }
 
 pub(super) async fn wait_until_users_sent(node: &Node) {
-    until("the region knows all users", async || {
+    eventually("the region knows all users", async || {
         let accounts = accounts(node);
         accounts["in_step"] == true && accounts["problem"] == Value::Null
     })
@@ -210,7 +210,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     let (access_key, secret) = user_with_key(&here.node, "ana");
     let (outsiders_key, outsiders_secret) = user_with_key(&here.node, "ben");
     here.node.admin_ok(&["region", "accounts", "there", "send"]);
-    until("the other region did not accept the users", async || {
+    eventually("the other region did not accept the users", async || {
         accounts(&here.node)["problem"]
             .as_str()
             .is_some_and(|problem| problem.contains("does not accept users of the region"))
@@ -327,7 +327,7 @@ async fn disabling_and_deleting_users_is_mirrored_and_no_local_user_is_taken_ove
     versioned_bucket(&at_home, "taken").await;
     replicate_all(&at_home, "there", "taken").await;
     at_home.put_object().bucket("taken").key("k").body(b"body".to_vec().into()).send().await.unwrap();
-    until("the reason is shown", async || {
+    eventually("the reason is shown", async || {
         here.admin_ok(&["region", "status"]).contains("the bucket name taken belongs to another user")
     })
     .await;
@@ -344,7 +344,8 @@ async fn a_drive_that_has_never_changed_is_in_sync() {
     let there = cluster("there");
     assert!(DriveClient::for_user(&here, "ben").await.paths("/").await.is_empty());
     replicated_owner(&here, &there).await;
-    until("the drive is in sync", async || here.admin_ok(&["region", "status"]).contains("drives: 1 in sync")).await;
+    eventually("the drive is in sync", async || here.admin_ok(&["region", "status"]).contains("drives: 1 in sync"))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -356,8 +357,8 @@ async fn the_status_names_a_clash_of_users_until_it_is_resolved() {
     replicated_owner(&here, &there).await;
     let status = || here.admin_ok(&["region", "status"]);
     let clash = "the user is not replicated: the name belongs to another user";
-    until("the drive shows the clash", async || status().contains(clash)).await;
+    eventually("the drive shows the clash", async || status().contains(clash)).await;
     assert!(status().contains("Delete that user, space or key in there"));
     there.admin_ok(&["user", "delete", "ben"]);
-    until("the drive is in sync", async || status().contains("drives: 1 in sync")).await;
+    eventually("the drive is in sync", async || status().contains("drives: 1 in sync")).await;
 }

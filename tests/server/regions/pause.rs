@@ -11,7 +11,7 @@ use crate::drive::client::Client;
 use crate::http::get;
 use crate::node::Node;
 use crate::s3_client::pattern;
-use crate::until::until;
+use crate::until::{eventually, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_and_status_say_how_far_each_rule_is_behind() {
@@ -39,7 +39,7 @@ async fn metrics_and_status_say_how_far_each_rule_is_behind() {
         })
     };
     for (index, name, expected) in [(0, "all", 3), (1, "logs", 1)] {
-        until("the lag is seen, and grows", async || {
+        eventually("the lag is seen, and grows", async || {
             let rule = &status()[index];
             let behind = [&rule["versions_behind"], &rule["bytes_behind"]].map(Value::as_u64);
             assert_eq!((&rule["rule"], behind), (&name.into(), [Some(expected), Some(expected * 100)]));
@@ -51,7 +51,7 @@ async fn metrics_and_status_say_how_far_each_rule_is_behind() {
     }
     here.admin_ok(&["region", "resume", "there"]);
     for index in 0..2 {
-        until("nothing is behind", async || metrics(&status()[index]).await == [Some(0); 4]).await;
+        eventually("nothing is behind", async || metrics(&status()[index]).await == [Some(0); 4]).await;
     }
 }
 

@@ -10,7 +10,7 @@ use super::cluster;
 use super::mirror::{connect_regions, replicate_all, replicated_owner, user_with_key, versioned_bucket};
 use super::rollback::wait_until_in_sync;
 use crate::s3_client::client_with;
-use crate::until::until;
+use crate::until::{eventually, until};
 
 async fn set_policy(client: &Client, statement: &Value) {
     let policy = json!({"Version": "2012-10-17", "Statement": statement}).to_string();
@@ -44,7 +44,7 @@ async fn a_deny_is_mirrored_unchanged_or_widened() {
     set_policy(&at_home, &deny_writes(&json!({"StringLike": {"aws:PrincipalAccount": "9*"}}))).await;
     until("every write is denied", async || is_denied(&elsewhere, "guarded/b", Some("*")).await).await;
     put(&at_home, "second", b"2").await;
-    until("the status explains the policy", async || {
+    eventually("the status explains the policy", async || {
         let status = here.admin_ok(&["region", "status"]);
         status.contains("sent, but not the policy") && status.contains("9* is not an account number")
     })
@@ -69,7 +69,8 @@ async fn versions_wait_while_the_region_refuses_a_policy_with_a_deny() {
     set_policy(&at_home, &deny_writes(&json!({"Bool": {"aws:SecureTransport": "false"}}))).await;
     replicate_all(&at_home, "there", "photos").await;
     put(&at_home, "k", b"1").await;
-    until("the status says why", async || here.admin_ok(&["region", "status"]).contains("versions wait until")).await;
+    eventually("the status says why", async || here.admin_ok(&["region", "status"]).contains("versions wait until"))
+        .await;
     let has_arrived = async || elsewhere.head_object().bucket("photos").key("k").send().await.is_ok();
     assert!(!has_arrived().await);
     at_home.delete_bucket_policy().bucket("photos").send().await.unwrap();

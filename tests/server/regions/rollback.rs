@@ -16,7 +16,7 @@ use super::{LOCAL, cluster};
 use crate::drive::client::Client as DriveClient;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
 use crate::s3_client::{client_with, pattern};
-use crate::until::until;
+use crate::until::{eventually, until};
 
 /// A machine that keeps its address, and one snapshot of its disk.
 struct Machine {
@@ -69,7 +69,7 @@ async fn keys(client: &Client) -> Vec<String> {
 
 pub(super) async fn wait_until_in_sync(node: &Node) {
     let is_in_sync = |line: &str| line.contains("photos") && line.trim_end().ends_with("in sync");
-    until("the bucket is in sync", async || node.admin_ok(&["region", "status"]).lines().any(is_in_sync)).await;
+    eventually("the bucket is in sync", async || node.admin_ok(&["region", "status"]).lines().any(is_in_sync)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +122,7 @@ async fn a_region_that_was_rolled_back_gets_what_it_lost_and_nothing_else() {
 }
 
 async fn wait_for_file(here: &Node, there: &Node) {
-    until("the drive is in sync", async || here.admin_json(&["region", "status"])["drives"]["in_step"] == 1).await;
+    eventually("the drive is in sync", async || here.admin_json(&["region", "status"])["drives"]["in_step"] == 1).await;
     let drive = DriveClient::sign_in(there, "ben").await;
     assert_eq!(drive.paths("/").await, ["/plan.txt"]);
 }
@@ -172,7 +172,7 @@ async fn a_deleted_destination_is_filled_again_while_it_has_a_rule() {
     there.admin_ok(&["region", "accounts", "home", "none"]);
     elsewhere.delete_bucket().bucket("photos").send().await.unwrap();
     let status = || here.admin_ok(&["region", "status"]);
-    until("the status names the cause", async || {
+    eventually("the status names the cause", async || {
         status().contains("was deleted") || status().contains("has no bucket photos")
     })
     .await;
