@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from balancer import HAProxy, Nginx
-from server import free_ports, is_complaint, server_environment
+from server import NO_SYSTEM_CERTIFICATES, free_ports, is_complaint, server_environment
 
 START_SECONDS_MAX = 120
 # Joining, electing and moving groups takes seconds, but longer on a busy machine.
@@ -93,8 +93,9 @@ class Member:
             str(self.binary), "admin", "--endpoint", f"https://127.0.0.1:{self.web_port}", "--data-dir", str(self.data_dir),
             *arguments,
         ]
+        environment = self._environment() | NO_SYSTEM_CERTIFICATES
         try:
-            return subprocess.run(command, env=self._environment(), capture_output=True, text=True, timeout=MOVE_SECONDS_MAX, check=False)
+            return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=MOVE_SECONDS_MAX, check=False)
         except subprocess.TimeoutExpired as expired:
             where = "" if "status" in arguments else f"\n{self.admin('cluster', 'status')}"
             raise AssertionError(f"{arguments} takes more than {expired.timeout} s{where}\n{self.log_tail()}") from None

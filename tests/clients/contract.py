@@ -6,6 +6,7 @@ Invariant: a status, media type or field that the description does not name is a
 
 import re
 from dataclasses import dataclass, field
+from functools import cached_property
 
 import requests
 from jsonschema import Draft202012Validator, FormatChecker
@@ -58,19 +59,19 @@ class Contract:
         self.check(content[media_type], answer.json(), what)
 
     def check(self, described, value, what):
-        schema = closed(described["schema"]) | {"components": closed_components(self.document)}
+        schema = closed(described["schema"]) | {"components": self.closed_components}
         errors = sorted(Draft202012Validator(schema, format_checker=FormatChecker()).iter_errors(value), key=str)
         assert not errors, f"{what}: {value} is not what is described: {errors[0].message}"
+
+    @cached_property
+    def closed_components(self):
+        return {"schemas": {name: parts_closed(schema) for name, schema in self.document["components"]["schemas"].items()}}
 
     def covers(self, group):
         """Checks that every operation of the group has succeeded."""
         operations = [operation for item in self.document["paths"].values() for operation in item.values()]
         missed = {operation["operationId"] for operation in operations if group in operation["tags"]} - self.done
         assert not missed, f"nothing shows that the description of {missed} is right"
-
-
-def closed_components(document):
-    return {"schemas": {name: parts_closed(schema) for name, schema in document["components"]["schemas"].items()}}
 
 
 def closed(schema):

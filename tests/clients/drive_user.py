@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from endpoint import Endpoint
-from server import Server
+from server import NO_SYSTEM_CERTIFICATES, Server
 
 PASSWORD = "a password of the client tests"
 
@@ -99,5 +99,5 @@ def s3_of(binary: Path, server: Server, name: str):
 def administer(binary: Path, server: Server, *command: str, input: str | None = None) -> str:
     keys = {"ONGGI_ROOT_ACCESS_KEY": server.endpoint.access_key, "ONGGI_ROOT_SECRET_KEY": server.endpoint.secret_key}
     admin = [str(binary), "admin", "--endpoint", server.web, "--data-dir", str(server.data_dir), *command]
-    done = subprocess.run(admin, input=input, text=True, env=os.environ | keys, capture_output=True, timeout=60, check=True)
+    done = subprocess.run(admin, input=input, text=True, env=os.environ | NO_SYSTEM_CERTIFICATES | keys, capture_output=True, timeout=60, check=True)
     return done.stdout

@@ -21,6 +21,7 @@ from boto3.s3.transfer import TransferConfig
 from endpoint import Endpoint
 from faulty_proxy import FaultyProxy, Request
 from payload import AWKWARD_KEYS, KIB, MIB, PART_BYTES_MIN, payload
+from server import NO_SYSTEM_CERTIFICATES
 
 BINARY = Path(os.environ.get("ONGGI_BIN", ""))
 SEED = int(os.environ.get("ONGGI_TEST_SEED", "1"))
@@ -151,7 +152,7 @@ def sample_bodies() -> dict[str, bytes]:
 def try_admin(server, *words, **environment) -> subprocess.CompletedProcess:
     keys = {"ONGGI_ROOT_ACCESS_KEY": server.endpoint.access_key, "ONGGI_ROOT_SECRET_KEY": server.endpoint.secret_key}
     command = [BINARY, "admin", "--endpoint", server.web, "--data-dir", server.data_dir, "--json", *words]
-    return subprocess.run(command, env=keys | environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(command, env=NO_SYSTEM_CERTIFICATES | keys | environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
 
 
 def admin(server, *words, **environment):

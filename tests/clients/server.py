@@ -25,6 +25,8 @@ START_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 120
 # Buckets are host names below this domain. It has two labels, because OpenSSL accepts no wildcard below a single one.
 VIRTUAL_HOST_DOMAIN = "onggi.localhost"
+# Each command would parse the system's certificates, although it trusts the server through its data directory.
+NO_SYSTEM_CERTIFICATES = {"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": ""}
 # Test runs at the same time begin at different ports. The three workers of one run begin about a third of the range
 # apart, so that none catches up with another and takes the port of a server that is yet to start.
 WORKER = os.environ.get("PYTEST_XDIST_WORKER")
@@ -75,7 +77,8 @@ class Server:
 
         def admin(*words: str) -> subprocess.CompletedProcess:
             line = [str(binary), "admin", "--endpoint", web, "--data-dir", str(data_dir), *words]
-            return subprocess.run(line, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
+            variables = environment | NO_SYSTEM_CERTIFICATES
+            return subprocess.run(line, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
 
         url, web = f"{'https' if tls else 'http'}://127.0.0.1:{s3_port}", f"https://127.0.0.1:{web_port}"
         server = cls(Endpoint(url, access_key, secret_key), launch(), log, web, data_dir, launch)

@@ -1,5 +1,6 @@
 """boto3: copies in a second bucket are what clients see in the first. Between regions, see tests/server/regions."""
 
+import os
 import time
 
 from botocore.exceptions import ClientError
@@ -13,10 +14,18 @@ def wait_until(what, holds):
     """Waits until `holds` returns a true value, and returns it."""
     end = time.monotonic() + COPY_SECONDS_MAX
     while time.monotonic() < end:
+        before = seconds_of_commands()
         if answer := holds():
             return answer
-        time.sleep(0.2)
+        # A check that runs commands gets a tenth of a core.
+        time.sleep(min(max(10 * (seconds_of_commands() - before), 0.2), 1))
     raise AssertionError(f"not within {COPY_SECONDS_MAX} s: {what}")
+
+
+def seconds_of_commands():
+    """Returns the processor time of all child processes that have ended."""
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 def head(s3, **target):
