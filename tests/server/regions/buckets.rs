@@ -12,7 +12,7 @@ use super::mirror::{connect_regions, replicate_all, versioned_bucket};
 use super::{LOCAL, assert_refused, cluster};
 use crate::node::{Node, error_of};
 use crate::s3_client::pattern;
-use crate::search::find_bytes;
+use crate::search;
 use crate::secrets::list;
 use crate::until::{eventually, until};
 
@@ -85,7 +85,7 @@ fn find_bytes(needle: &[u8], data_dir: &Path) -> Vec<(PathBuf, u64)> {
     let place = |path: PathBuf| {
         // A running node may remove files meanwhile.
         let bytes = fs::read(&path).ok()?;
-        let at = find_bytes(&bytes, needle)?;
+        let at = search::find_bytes(&bytes, needle)?;
         Some((path, at as u64))
     };
     files.into_iter().filter_map(place).collect()
