@@ -159,6 +159,13 @@ def post(drive, route, **asked):
     return answer.json()
 
 
+def extract(archive: Path, target: Path) -> None:
+    with tarfile.open(archive) as packed:
+        # The Python of Debian 12 has no filters.
+        packed.extraction_filter = getattr(tarfile, "data_filter", None)
+        packed.extractall(target)
+
+
 def look_everywhere(machine, keys):
     s3, limited = client(machine, keys["ann"]), client(machine, keys["deploy"])
     ann, ben = (Drive(sign_in(server_of(machine), name)) for name in ("ann", "ben"))

@@ -6,7 +6,6 @@ import shutil
 import socket
 import socketserver
 import subprocess
-import tarfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -21,7 +20,7 @@ import divided_buckets
 from drive_pair import Drive
 from drive_user import administer, endpoint_of, sign_up
 from payload import KIB, MIB, payload
-from released import ROOT_KEY, look
+from released import ROOT_KEY, extract, look
 from server import Server
 from test_encryption import KEY, sse_c
 from test_iam import code_of
@@ -283,8 +282,7 @@ def test_damage_is_named_and_a_lost_master_key_costs_only_secrets(tmp_path):
 
 
 def test_data_of_the_first_release_is_backed_up_and_restored(tmp_path):
-    with tarfile.open(RELEASES / "0d1ef5e/stopped.tar.xz") as packed:
-        packed.extractall(tmp_path, filter="data")
+    extract(RELEASES / "0d1ef5e/stopped.tar.xz", tmp_path)
     with ExitStack() as stack:
         old = Server.start(BINARY, tmp_path, tls=True)
         stack.callback(old.stop)
@@ -318,8 +316,7 @@ def test_a_team_space_comes_back_with_its_files_and_members(tmp_path):
 def test_a_backup_of_a_release_that_left_out_spaces_says_so_and_restores_the_rest(tmp_path):
     """Ann had a bucket, and managed the space `market`, which had a file."""
     recorded = json.loads((RELEASES / "b2f29ef3/backup/found.json").read_text())
-    with tarfile.open(RELEASES / "b2f29ef3/backup/backup.tar.xz") as packed:
-        packed.extractall(tmp_path, filter="data")
+    extract(RELEASES / "b2f29ef3/backup/backup.tar.xz", tmp_path)
     with ExitStack() as stack:
         new = start(stack, tmp_path / "new", master_key=recorded["master_key"])
         for command in ("check", "restore"):

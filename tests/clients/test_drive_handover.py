@@ -1,14 +1,13 @@
 """Sync clients and WebDAV programs whose files change their owner."""
 
 import json
-import tarfile
 from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
 
 from drive_user import administer, sign_in
-from released import ROOT_KEY
+from released import ROOT_KEY, extract
 from server import Server
 from test_drive_moves import Person, Place
 from test_drive_nextcloud import CLIENTS, SyncClient, files, write
@@ -138,8 +137,7 @@ def test_the_sync_finds_its_share_after_the_giver_was_deleted(server, tmp_path):
 def test_the_folders_and_shares_of_an_earlier_release_keep_their_paths(tmp_path):
     """In the data of b2f29ef3, ben has the real file `/shared with me/mine`, and ana shares `/plans` with him."""
     recorded = RELEASES / "b2f29ef3/drives"
-    with tarfile.open(recorded / "stopped.tar.xz") as packed:
-        packed.extractall(tmp_path, filter="data")
+    extract(recorded / "stopped.tar.xz", tmp_path)
     with ExitStack() as stack:
         server = Server.start(BINARY, tmp_path, tls=True)
         stack.callback(server.stop)

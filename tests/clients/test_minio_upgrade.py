@@ -1,11 +1,11 @@
 """A store that an earlier release took over from MinIO keeps its keys and its rights, until the operator adopts MinIO's."""
 
 import json
-import tarfile
 from dataclasses import replace
 
 from drive_user import administer
 from minio_start import MinioStart
+from released import extract
 from released_minio import objects, rights
 from test_backup import backup
 from test_named_keys import BINARY
@@ -25,8 +25,7 @@ def admin(start, *command) -> str:
 
 def test_the_upgrade_gives_no_right_and_the_adoption_gives_those_of_minio(tmp_path):
     found = json.loads((RECORDED / "found.json").read_text())
-    with tarfile.open(RECORDED / "stopped.tar.xz") as packed:
-        packed.extractall(tmp_path / "old", filter="data")
+    extract(RECORDED / "stopped.tar.xz", tmp_path / "old")
     with MinioStart(tmp_path / "old") as old:
         warning = "These keys have more rights than MinIO gave them: empty-key, member."
         wait_until("the status warns", lambda: warning in admin(old, "status"))

@@ -9,7 +9,6 @@ Later releases have a folder `shards`, which `released.py` wrote.
 import json
 import os
 import shutil
-import tarfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -20,7 +19,7 @@ import pytest
 
 from cluster import MOVE_SECONDS_MAX, Member
 from endpoint import Endpoint
-from released import ROOT_KEY, client, look, look_everywhere, machine_in
+from released import ROOT_KEY, client, extract, look, look_everywhere, machine_in
 from server import Server
 from test_replication import wait_until
 
@@ -29,8 +28,7 @@ RELEASES = Path(__file__).resolve().parent.parent / "released"
 
 @pytest.mark.parametrize("archive", sorted(RELEASES.glob("*/*.tar.xz")), ids=lambda path: f"{path.parent.name}-{path.name[:-7]}")
 def test_data_of_a_release_opens_whole(archive, tmp_path):
-    with tarfile.open(archive) as packed:
-        packed.extractall(tmp_path, filter="data")
+    extract(archive, tmp_path)
     server = Server.start(Path(os.environ["ONGGI_BIN"]), tmp_path, tls=False)
     try:
         assert look(replace(server.endpoint, **ROOT_KEY).boto3()) == json.loads((archive.parent / "found.json").read_text())
@@ -145,8 +143,7 @@ def divide_and_merge(machine, key, buckets, look_at_all, found):
 
 
 def unpack(folder, target):
-    with tarfile.open(folder / "killed.tar.xz") as packed:
-        packed.extractall(target, filter="data")
+    extract(folder / "killed.tar.xz", target)
     return json.loads((folder / "found.json").read_text())
 
 
