@@ -14,6 +14,8 @@ export ONGGI_FAILED_TESTS := $(abspath $(CARGO_TARGET_DIR))/failed-tests.txt
 RUST_TEST_LOG := $(abspath $(CARGO_TARGET_DIR))/rust-tests.log
 # Most tests wait for timers or disks part of the time, so one more runs than there are cores.
 export RUST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 1)))
+# Unit tests wait most of the time.
+UNIT_TEST_THREADS ?= $(shell echo $$((2 * $(RUST_TEST_THREADS) - 1)))
 DATA_DIR ?= onggi-data
 
 SHELL := bash
@@ -113,11 +115,14 @@ test-outside:
 	@.ci/setup test
 	@$(MAKE) -j2 --keep-going --output-sync=target test-clients test-console
 
-# `--tests`: all but examples in the documentation. There are none, and rustdoc would read every crate to find that out.
+CARGO_TEST = .ci/cargo test --workspace $(1) --locked --no-fail-fast -- $(addprefix --skip ,$(SKIPPED)) | tee -a $(RUST_TEST_LOG)
+
+# All but examples in the documentation. There are none, and rustdoc would read every crate to find that out.
 test-rust:
 	@.ci/setup test
 	@mkdir -p $(CARGO_TARGET_DIR)
-	.ci/cargo test --workspace --tests --locked --no-fail-fast -- $(addprefix --skip ,$(SKIPPED)) | tee -a $(RUST_TEST_LOG)
+	$(call CARGO_TEST,--test '*'); status=$$?; \
+		RUST_TEST_THREADS=$(UNIT_TEST_THREADS) $(call CARGO_TEST,--lib --bins) && exit $$status
 
 # The Rust suite of S3 again, on buckets that are divided into key ranges. Its tests create well over a hundred buckets.
 DIVIDED_BUCKETS := $(abspath $(CARGO_TARGET_DIR))/divided-buckets.txt
