@@ -9,7 +9,6 @@ use std::time::Duration;
 use onggi_storage_engine::StorageEngine;
 use tokio::time::Instant;
 
-use crate::client::placement::Placement;
 use crate::error::Result;
 use crate::id::NodeId;
 use crate::metadata::command::Change;
@@ -29,6 +28,28 @@ const MARGIN_BYTES_MAX: u64 = 2 << 30;
 /// was called off.
 const SHORTAGE_LIFETIME: Duration = Duration::from_hours(1);
 
+/// The time that a group gets after its snapshot, to catch up and make this disk a voter.
+const CATCH_UP_TIME: Duration = Duration::from_mins(5);
+
+/// What an ordinary disk remembers between two checks.
+#[derive(Default)]
+struct SpaceHistory {
+    shortage: Option<Shortage>,
+    /// When a snapshot was last seen to arrive.
+    received_at: Option<Instant>,
+}
+
+impl SpaceHistory {
+    /// Returns `refused_bytes`, or 0 while another group is arriving. A report would call off that move too, and groups
+    /// that fit one at a time would never arrive.
+    fn bytes_to_report(&mut self, refused_bytes: u64, is_receiving: bool, now: Instant) -> u64 {
+        if is_receiving {
+            self.received_at = Some(now);
+        }
+        if self.received_at.is_some_and(|at| now < at + CATCH_UP_TIME) { 0 } else { refused_bytes }
+    }
+}
+
 /// The last time that an ordinary disk had no space for a group.
 #[derive(Clone, Copy)]
 struct Shortage {
@@ -46,16 +67,16 @@ pub(crate) struct KindReport {
 impl KindReport {
     /// Runs until dropped.
     pub async fn run(self) {
-        let mut shortage = None;
+        let mut history = SpaceHistory::default();
         loop {
-            if let Err(error) = self.update_record(&mut shortage).await {
+            if let Err(error) = self.update_record(&mut history).await {
                 tracing::debug!(%error, "cannot record the kind of this disk; trying again");
             }
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    async fn update_record(&self, shortage: &mut Option<Shortage>) -> Result<()> {
+    async fn update_record(&self, history: &mut SpaceHistory) -> Result<()> {
         let node = self.parts.node;
         let placement = self.parts.placement.current();
         let is_member = placement.nodes.get(&node).is_some_and(|record| record.state != NodeState::Removed);
@@ -72,16 +93,15 @@ impl KindReport {
             let free_bytes = if disk.accepts_objects { disk.available_bytes } else { 0 };
             free_bytes_needed(recorded.free_bytes_needed, free_bytes, disk.total_bytes, refused_bytes, database_bytes)
         } else if placement.nodes.len() > 1 {
-            let needed_bytes = if !disk.accepts_objects {
+            let now = Instant::now();
+            let needed_bytes = if disk.accepts_objects {
+                history.bytes_to_report(refused_bytes, self.parts.groups.is_receiving_snapshot(), now)
+            } else {
                 // A full disk would also refuse a group that arrives as a log, without a snapshot.
                 refused_bytes.max(margin_bytes(disk.total_bytes))
-            } else if refused_bytes > 0 && !self.is_taking_a_group(&placement) {
-                refused_bytes
-            } else {
-                0
             };
-            *shortage = current_shortage(*shortage, needed_bytes, Instant::now());
-            shortage.map(|shortage| shortage.needed_bytes)
+            history.shortage = current_shortage(history.shortage, needed_bytes, now);
+            history.shortage.map(|shortage| shortage.needed_bytes)
         } else {
             None
         };
@@ -100,15 +120,6 @@ impl KindReport {
             self.parts.metadata.commit(Change::System(SystemChange::ReportDiskKind(current))).await?;
         }
         Ok(())
-    }
-
-    /// Returns whether a move to this disk is under way. A report would call it off too, and groups that fit one at a
-    /// time would never arrive.
-    fn is_taking_a_group(&self, placement: &Placement) -> bool {
-        let groups = &self.parts.groups;
-        let mut incoming = placement.groups.values().filter(|record| record.is_moving_to(self.parts.node));
-        groups.is_receiving_snapshot()
-            || incoming.any(|record| groups.find(record.group).is_some_and(|group| group.applied_index().is_some()))
     }
 }
 
@@ -177,6 +188,16 @@ mod tests {
         assert_eq!([last_of(&[(0, 800), (59, 0)]), last_of(&[(0, 800), (60, 0)])], [Some(800), None]);
         assert_eq!(last_of(&[(0, 800), (30, 1500), (40, 10), (99, 0)]), Some(800));
         assert_eq!([last_of(&[(0, 800), (1, 1600)]), last_of(&[(0, 800), (60, 10)])], [Some(1600), Some(10)]);
+    }
+
+    #[test]
+    fn a_refusal_is_reported_only_once_another_group_has_had_time_to_arrive() {
+        let (mut history, start) = (SpaceHistory::default(), Instant::now());
+        let checks = [(0, false), (1, true), (30, true), (34, false), (35, false)];
+        let reported = checks.map(|(minutes, is_receiving)| {
+            history.bytes_to_report(800, is_receiving, start + Duration::from_mins(minutes))
+        });
+        assert_eq!(reported, [800, 0, 0, 0, 800]);
     }
 
     #[test]

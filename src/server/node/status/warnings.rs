@@ -170,9 +170,11 @@ pub(super) fn no_space_for_groups(node: &LocalNode) -> Option<String> {
         ));
     }
     let is_awaited = placement.groups.values().any(|record| record.is_moving_to(number));
-    let is_short = node.cluster.engine().disk().health().status().available_bytes < needed_bytes;
+    // The disk raises its recorded figure only when the need has doubled.
+    let is_short = node.cluster.engine().disk().health().status().available_bytes / 2 < needed_bytes;
+    let enough_mib = 2 * needed_mib;
     (is_awaited && is_short).then(|| {
-        format!("a group waits for space on the disk of {disk}: it needs at least {needed_mib} MiB free for objects")
+        format!("a group waits for space on the disk of {disk}: it needs up to {enough_mib} MiB free for objects")
     })
 }
 

@@ -44,6 +44,16 @@ fn a_move_for_balance_is_called_off_and_repeated_later() {
     assert_eq!(plan(&nodes, &moving(&groups, &second), REPLICATION).targets, first.targets);
 }
 
+#[test]
+fn a_move_to_a_new_zone_waits_with_the_same_target() {
+    let mut nodes: Vec<NodeView> = (1..).zip(["a", "a", "b", "c"]).map(|(id, zone)| node(id, zone, 100)).collect();
+    let groups = settled_on(&nodes[..3]);
+    nodes[3].lacks_space = true;
+    let first = plan(&nodes, &groups, REPLICATION);
+    assert_eq!(held_by(&first, NodeId(4)), groups.len());
+    assert_eq!(plan(&nodes, &moving(&groups, &first), REPLICATION).targets, first.targets);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
