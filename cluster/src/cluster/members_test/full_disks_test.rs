@@ -12,7 +12,7 @@ use super::{FIRST, Nodes, WAIT_MAX, get, make_bucket, put};
 use crate::error::ErrorKind;
 use crate::id::{BucketId, GroupId, NodeId, UserId};
 use crate::metadata::command::Change;
-use crate::metadata::membership::{NodeState, NodeUpdate};
+use crate::metadata::membership::{GroupRecord, NodeState, NodeUpdate};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
 
@@ -101,6 +101,11 @@ async fn a_cluster_with_volumes_refuses_as_full_once_it_has_polled_its_disks() {
     check_until_space_is_free(nodes, bucket).await;
 }
 
+/// Leaves out the system group, of which even a full disk has a replica.
+fn owner_groups(nodes: &Nodes) -> Vec<GroupRecord> {
+    nodes.on(FIRST).placement().groups.values().filter(|record| record.group != GroupId::SYSTEM).cloned().collect()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_that_wait_for_a_full_disk_go_to_one_with_space() {
     let (full, spare) = (NodeId(4), NodeId(5));
@@ -122,16 +127,17 @@ async fn groups_that_wait_for_a_full_disk_go_to_one_with_space() {
 
     update(&nodes, full, weight(100)).await;
     update(&nodes, NodeId(3), NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() }).await;
-    let waits = || nodes.on(FIRST).placement().groups.values().any(|record| record.target.contains(&full));
+    let waits = || owner_groups(&nodes).iter().any(|record| record.target.contains(&full));
     nodes.wait("a group waits for the only disk that is left", waits).await;
     update(&nodes, spare, weight(100)).await;
-    nodes.placed_on(&[1, 2, 5]).await;
+    let has_moved = |record: &GroupRecord| record.is_settled() && record.voters == [FIRST, NodeId(2), spare];
+    nodes.wait("the groups are on the disk with space", || owner_groups(&nodes).iter().all(has_moved)).await;
     assert_eq!(get(nodes.on(spare), bucket, "kept").await.unwrap(), body());
 
     nodes.faults[&full].nearly_full.store(false, Ordering::Relaxed);
     nodes.stop(full).await;
     nodes.run(full).await;
-    let has_groups = || nodes.on(FIRST).placement().groups.values().any(|record| record.voters.contains(&full));
+    let has_groups = || owner_groups(&nodes).iter().any(|record| record.voters.contains(&full));
     nodes.wait("the disk gets groups once it has restarted with space", has_groups).await;
     nodes.stop_all().await;
 }

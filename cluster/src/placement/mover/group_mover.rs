@@ -152,7 +152,9 @@ impl GroupMover {
             // Without an answer, the node is not up, or the group is not open there yet.
             let has_bytes =
                 self.parts.peers.is_up(*node) && (self.has_bytes)(*node, group.id()).await.unwrap_or_default();
-            progress.insert(*node, LearnerProgress { entries_behind: group.entries_behind(*node), has_bytes });
+            // In a small or quiet group, even a learner that accepts no entries is only a few behind.
+            let entries_behind = group.entries_behind(*node).filter(|_| !group.is_lagging(*node));
+            progress.insert(*node, LearnerProgress { entries_behind, has_bytes });
         }
         progress
     }

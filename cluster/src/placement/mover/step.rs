@@ -40,7 +40,7 @@ pub struct ObservedMembers {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LearnerProgress {
-    /// `None`: the node has not received anything yet.
+    /// `None`: the node is not following the log, because it needs a snapshot, is far behind, or has a full disk.
     pub entries_behind: Option<u64>,
     /// The node has every byte that the group's records reference.
     pub has_bytes: bool,
