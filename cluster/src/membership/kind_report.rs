@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_refusal_is_reported_only_once_another_group_has_had_time_to_arrive() {
-        let (mut history, start) = (SpaceHistory::default(), Instant::now());
+        let mut history = SpaceHistory::default();
+        let start = Instant::now();
         let checks = [(0, false), (1, true), (30, true), (34, false), (35, false)];
         let reported = checks.map(|(minutes, is_receiving)| {
             history.bytes_to_report(800, is_receiving, start + Duration::from_mins(minutes))

@@ -153,7 +153,7 @@ impl GroupMover {
             let has_bytes =
                 self.parts.peers.is_up(*node) && (self.has_bytes)(*node, group.id()).await.unwrap_or_default();
             // In a small or quiet group, even a learner that accepts no entries is only a few behind.
-            let entries_behind = group.entries_behind(*node).filter(|_| !group.is_lagging(*node));
+            let entries_behind = if group.is_lagging(*node) { None } else { group.entries_behind(*node) };
             progress.insert(*node, LearnerProgress { entries_behind, has_bytes });
         }
         progress

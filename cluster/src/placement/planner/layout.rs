@@ -39,7 +39,8 @@ impl Placed {
         let disks = |nodes: &[NodeId]| -> BTreeSet<usize> {
             nodes.iter().filter_map(|node| topology.index_of(*node)).collect()
         };
-        let (voters, target) = (disks(&view.voters), disks(&view.target));
+        let voters = disks(&view.voters);
+        let target = disks(&view.target);
         let refusing: BTreeSet<usize> =
             target.difference(&voters).copied().filter(|disk| topology.get(*disk).lacks_space).collect();
         let mut holders: Vec<usize> = target.difference(&refusing).copied().collect();

@@ -160,7 +160,8 @@ fn few_hard_disks(safety: &Safety) -> Option<String> {
 
 /// Returns a warning if groups avoid a fast disk, or if a move waits for space on an ordinary one.
 pub(super) fn no_space_for_groups(node: &LocalNode) -> Option<String> {
-    let (placement, number) = (node.cluster.placement(), node.number());
+    let placement = node.cluster.placement();
+    let number = node.number();
     let needed_bytes = placement.disk_kinds.get(&number)?.free_bytes_needed?;
     let needed_mib = needed_bytes.div_ceil(1 << 20);
     let disk = node.data_dir.display();
