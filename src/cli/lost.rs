@@ -1,13 +1,17 @@
 //! `onggi admin lost`: lists what cannot be read after disks were lost, and gives it up (docs/operate/recover.md).
 
-use anyhow::{Context, Result, ensure};
-use clap::Subcommand;
+use std::collections::BTreeSet;
 
-use onggi_admin::message::Users;
+use anyhow::{Result, ensure};
+use clap::Subcommand;
+use serde::Serialize;
+
 use onggi_admin::message::backup::key_range_text;
 use onggi_admin::message::lost::{DeclareLost, KEY_RANGE, LostItem, LostPage};
+use onggi_admin::message::{User, Users};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
+use onggi_cli_support::spool::Spool;
 use onggi_cli_support::store::with_retries;
 use onggi_formats::text::counted;
 
@@ -42,46 +46,57 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
     }
 }
 
+#[derive(Default, Serialize)]
+struct Report {
+    lost: Spool<LostItem>,
+    unchecked_users: Vec<String>,
+    #[serde(skip)]
+    lost_bytes: u64,
+}
+
 async fn list(client: &AdminClient, json: bool) -> Result<()> {
-    let mut lost = Vec::new();
-    let mut unchecked = Vec::new();
+    let mut report = Report::default();
     for user in client.get::<Users>("/lost/owners").await?.users {
-        // One user's group may lack a majority, so the other users are checked anyway.
-        if let Err(error) =
-            collect_for_user(client, user.id, &mut lost).await.with_context(|| format!("user {}", user.name))
-        {
-            eprintln!("{error:#}");
-            unchecked.push(user.name);
-        }
+        check_user(client, user, &mut report).await?;
     }
+    let Report { lost, unchecked_users, lost_bytes } = &report;
     if json {
-        output::print_json(&serde_json::json!({ "lost": lost, "unchecked_users": unchecked }))?;
+        output::print_json(&report)?;
     } else if !lost.is_empty() {
-        let rows: Vec<Vec<String>> = lost.iter().map(row).collect();
-        print!("{}", output::table(&["USER", "BUCKET", "WHAT", "SIZE", "NAME"], &rows));
-        println!("{} cannot be read, with {}.", lost.len(), output::bytes(lost.iter().map(|item| item.bytes).sum()));
-    } else if unchecked.is_empty() {
+        let read_rows = || Ok(lost.items()?.map(|item| Ok(row(&item?))));
+        output::print_long_table(&["USER", "BUCKET", "WHAT", "SIZE", "NAME"], read_rows)?;
+        println!("{} cannot be read, with {}.", lost.len(), output::bytes(*lost_bytes));
+    } else if unchecked_users.is_empty() {
         println!("Nothing is lost.");
     }
     ensure!(
-        unchecked.is_empty(),
+        unchecked_users.is_empty(),
         "the data of the {} named above could not be checked",
-        counted(unchecked.len(), "user", "users")
+        counted(unchecked_users.len(), "user", "users")
     );
     Ok(())
 }
 
-async fn collect_for_user(client: &AdminClient, user: u64, lost: &mut Vec<LostItem>) -> Result<()> {
+async fn check_user(client: &AdminClient, user: User, report: &mut Report) -> Result<()> {
+    let mut seen_ranges = BTreeSet::new();
     let mut from = Some(String::new());
     while let Some(key) = from {
-        let page: LostPage =
-            with_retries(0, async || client.get(&format!("/lost?user={user}&from={key}")).await).await?;
-        for item in page.lost {
-            // The walk meets an unavailable range among the objects, and again among the older versions.
-            if item.kind != KEY_RANGE || !lost.contains(&item) {
-                lost.push(item);
+        let path = format!("/lost?user={}&from={key}", user.id);
+        let mut page: LostPage = match with_retries(0, async || client.get(&path).await).await {
+            Ok(page) => page,
+            // One user's group may lack a majority, so the other users are checked anyway.
+            Err(error) => {
+                eprintln!("user {}: {error:#}", user.name);
+                report.unchecked_users.push(user.name);
+                return Ok(());
             }
-        }
+        };
+        // The walk meets an unavailable range among the objects, and again among the older versions.
+        page.lost.retain(|item| {
+            item.kind != KEY_RANGE || seen_ranges.insert((item.bucket.clone(), item.name.clone(), item.to.clone()))
+        });
+        report.lost_bytes += page.lost.iter().map(|item| item.bytes).sum::<u64>();
+        report.lost.extend(&page.lost)?;
         from = page.next;
     }
     Ok(())

@@ -1,21 +1,20 @@
 //! `onggi admin region status`, `resync`, `replay` and `verify`: the replication of buckets and drives to their
 //! destinations.
 
-use anyhow::{Result, bail};
-use serde_json::json;
+mod comparison;
 
-use onggi_admin::message::{
-    CompareOutbox, ComparedOutbox, DriveProblem, ObjectVersion, Outbox, Outboxes, RegionDrive, RegionDrives, SendAgain,
-    SentAgain,
-};
+use anyhow::Result;
+
+use onggi_admin::message::{DriveProblem, Outbox, Outboxes, RegionDrive, RegionDrives, SendAgain, SentAgain};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
-use onggi_cli_support::progress::{self, Line};
-use onggi_cli_support::store::with_retries;
+use onggi_cli_support::progress;
 use onggi_formats::percent::segment;
 use onggi_formats::text::counted;
 
 use crate::cli::region::print_accounts_problems;
+
+pub use comparison::verify;
 
 pub async fn print_status(client: &AdminClient, json: bool) -> Result<()> {
     let outboxes: Outboxes = client.get("/outboxes").await?;
@@ -128,101 +127,4 @@ pub async fn replay(client: &AdminClient, bucket: &str, region: Option<String>, 
     let path = format!("/outboxes/{}/replay", segment(bucket));
     let SentAgain { destinations } = client.post(&path, &SendAgain { region, replace_newer: false }).await?;
     output::done(json, &format!("failed versions of {bucket} are being sent again (destinations: {destinations})"))
-}
-
-/// Compares a bucket with its destinations and changes nothing. Returns an error if they differ.
-pub async fn verify(client: &AdminClient, bucket: &str, region: Option<String>, json: bool) -> Result<()> {
-    let Outboxes { outboxes, .. } = client.get("/outboxes").await?;
-    let is_selected =
-        |outbox: &&Outbox| outbox.bucket == bucket && region.as_ref().is_none_or(|region| *region == outbox.region);
-    let mut selected: Vec<_> = outboxes.iter().filter(is_selected).collect();
-    // The server lists rules with the same destination next to each other.
-    selected.dedup_by_key(|outbox| destination_label(outbox));
-    if selected.is_empty() {
-        bail!("no replication rule of {bucket} matches; run `onggi admin region status` to see all rules");
-    }
-    let mut line = Line::default();
-    let mut verified = Vec::new();
-    for outbox in selected {
-        verified.push((destination_label(outbox), compare(client, outbox, &mut line).await?));
-    }
-    line.end();
-    if json {
-        let to_json = |(to, compared): &(String, ComparedOutbox)| {
-            let ComparedOutbox { versions_seen: seen, missing, extra, different, newer, .. } = compared;
-            json!({ "to": to, "versions_seen": seen, "missing": missing, "extra": extra, "different": different, "newer": newer })
-        };
-        output::print_json(&verified.iter().map(to_json).collect::<Vec<_>>())?;
-    } else {
-        verified.iter().for_each(|(to, compared)| print_compared(to, compared));
-    }
-    let newer: usize = verified.iter().map(|(_, compared)| compared.newer.len()).sum();
-    if newer > 0 {
-        bail!(
-            "the mirror has {}, as after the restore of a backup. Copy what you need into the bucket; `onggi admin remote \
-             resync {bucket} --replace-newer` replaces the rest with the bucket's older objects",
-            counted(newer, "newer object", "newer objects")
-        );
-    }
-    match verified.iter().map(|(_, compared)| differences(compared).count()).sum::<usize>() {
-        0 => Ok(()),
-        count => bail!(
-            "{}. Recent changes may still be on their way; `onggi admin region resync` sends all versions again. \
-             Versions that exist only there were written there, or permanently deleted here",
-            counted(count, "version differs", "versions differ")
-        ),
-    }
-}
-
-/// Requests all pages of a comparison and combines them.
-async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Result<ComparedOutbox> {
-    let path = format!("/outboxes/{}/compare", segment(&outbox.bucket));
-    let mut all = ComparedOutbox::default();
-    loop {
-        let region = outbox.region.clone();
-        let destination = outbox.destination.clone();
-        let request = CompareOutbox { region, destination, after: all.next.take() };
-        let page: ComparedOutbox = with_retries(0, async || client.post(&path, &request).await).await?;
-        all.versions_seen += page.versions_seen;
-        all.missing.extend(page.missing);
-        all.extra.extend(page.extra);
-        all.different.extend(page.different);
-        all.newer.extend(page.newer);
-        all.next = page.next;
-        let count = differences(&all).count();
-        line.show(format!(
-            "{}: {} compared, {count} different",
-            destination_label(outbox),
-            counted(all.versions_seen, "version", "versions")
-        ));
-        if all.next.is_none() {
-            return Ok(all);
-        }
-    }
-}
-
-/// Lists the versions that differ, each with a description of the difference.
-fn differences(compared: &ComparedOutbox) -> impl Iterator<Item = (&ObjectVersion, &'static str)> {
-    let ComparedOutbox { missing, extra, different, newer, .. } = compared;
-    let all =
-        [(missing, "missing there"), (extra, "only there"), (different, "different there"), (newer, "newer there")];
-    all.into_iter().flat_map(|(versions, difference)| versions.iter().map(move |version| (version, difference)))
-}
-
-fn print_compared(to: &str, compared: &ComparedOutbox) {
-    let ComparedOutbox { versions_seen, missing, extra, different, newer, .. } = compared;
-    println!(
-        "{to}: {} compared, {} missing there, {} only there, {} different",
-        counted(versions_seen, "version", "versions"),
-        missing.len(),
-        extra.len(),
-        different.len() + newer.len()
-    );
-    let row = |(version, difference): (&ObjectVersion, &str)| {
-        vec![version.key.clone(), version.version_id.clone(), difference.into()]
-    };
-    let rows: Vec<_> = differences(compared).map(row).collect();
-    if !rows.is_empty() {
-        print!("{}", output::table(&["KEY", "VERSION", "STATE"], &rows));
-    }
 }

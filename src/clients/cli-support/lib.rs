@@ -10,4 +10,5 @@ pub mod connection;
 pub mod https;
 pub mod password;
 pub mod progress;
+pub mod spool;
 pub mod store;

@@ -7,7 +7,7 @@
 //! Use `print!` for text whose line breaks come from the program.
 
 use std::fmt::Arguments;
-use std::io::{ErrorKind, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -150,9 +150,25 @@ pub fn report_usage_error(error: &clap::Error) -> ExitCode {
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1))
 }
 
+/// Prints like `print!`, for text that is too long to be held in memory. Each write must consist of whole characters.
+struct Printer;
+
+impl Write for Printer {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        print!("{}", String::from_utf8_lossy(text));
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 pub fn print_json(value: &impl Serialize) -> Result<()> {
-    print!("{}\n", serde_json::to_string_pretty(value)?);
-    Ok(())
+    let mut out = BufWriter::new(Printer);
+    serde_json::to_writer_pretty(&mut out, value)?;
+    writeln!(out)?;
+    Ok(out.flush()?)
 }
 
 /// Reports the success of a command that has no other result.
@@ -165,21 +181,51 @@ pub fn done(json: bool, sentence: &str) -> Result<()> {
     }
 }
 
-/// Formats a table whose columns are as wide as their widest cell is at a terminal. The last column is not padded.
-pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
-    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escaped(cell, false)).collect()).collect();
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width());
-        cells.chain([header[column].width()]).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..header.len()).map(width).collect();
-    let line = |cells: Vec<&str>| {
-        let padded =
-            cells.iter().zip(&widths).map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.width())));
+/// The widths of a table's columns. Each is that of its widest cell at a terminal.
+struct Columns(Vec<usize>);
+
+impl Columns {
+    fn new(header: &[&str]) -> Self {
+        Self(header.iter().map(|title| title.width()).collect())
+    }
+
+    fn widen_for(&mut self, row: &[String]) {
+        for (width, cell) in self.0.iter_mut().zip(row) {
+            *width = escaped(cell, false).width().max(*width);
+        }
+    }
+
+    /// Formats a row. Its last cell is not padded.
+    fn line(&self, row: &[impl AsRef<str>]) -> String {
+        let padded = row.iter().zip(&self.0).map(|(cell, width)| {
+            let cell = escaped(cell.as_ref(), false);
+            format!("{cell}{}", " ".repeat(width.saturating_sub(cell.width())))
+        });
         padded.collect::<Vec<_>>().join("  ").trim_end().to_string() + "\n"
-    };
-    let body = rows.iter().map(|row| line(row.iter().map(String::as_str).collect()));
-    std::iter::once(line(header.to_vec())).chain(body).collect()
+    }
+}
+
+pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+    let mut columns = Columns::new(header);
+    rows.iter().for_each(|row| columns.widen_for(row));
+    std::iter::once(columns.line(header)).chain(rows.iter().map(|row| columns.line(row))).collect()
+}
+
+/// Prints a `table` without holding its rows in memory. It reads them twice, first for the widths of the columns.
+pub fn print_long_table<Rows>(header: &[&str], read_rows: impl Fn() -> Result<Rows>) -> Result<()>
+where
+    Rows: Iterator<Item = Result<Vec<String>>>,
+{
+    let mut columns = Columns::new(header);
+    for row in read_rows()? {
+        columns.widen_for(&row?);
+    }
+    let mut out = BufWriter::new(Printer);
+    out.write_all(columns.line(header).as_bytes())?;
+    for row in read_rows()? {
+        out.write_all(columns.line(&row?).as_bytes())?;
+    }
+    Ok(out.flush()?)
 }
 
 /// Formats a size for people, like `1.5 GiB`.
