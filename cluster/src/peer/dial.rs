@@ -109,6 +109,9 @@ impl Dial<'_> {
             }
             _ => DialError::from(error),
         })?;
+        // The kernel would otherwise keep sending the calls of a connection that was given up, for minutes. A proposal
+        // could then arrive after its retry, when the group has forgotten it, and be applied again.
+        tls.get_ref().0.get_ref().set_zero_linger()?;
         tls.get_mut().1.set_buffer_limit(Some(SOCKET_WRITE_BYTES_MAX));
         let (read, write) = tokio::io::split(tls);
         let mut reader = FrameReader::new(read, self.stall_timeout);

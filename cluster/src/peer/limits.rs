@@ -72,7 +72,12 @@ pub const REQUEST_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A node accepts `CONNECTIONS_MIN` connections in total, or `CONNECTIONS_PER_NODE` for each member if that is more.
 pub const CONNECTIONS_MIN: usize = 64;
 
-pub const CONNECTIONS_PER_NODE: usize = 8;
+/// One more than a node may keep, so that its dead connections never keep a new one out.
+pub const CONNECTIONS_PER_NODE: usize = CONNECTIONS_OF_ONE_NODE_MAX + 1;
+
+/// The most connections from one node. This is twice its lanes, to allow for connections that the node has dropped
+/// without this side noticing.
+pub const CONNECTIONS_OF_ONE_NODE_MAX: usize = 12;
 
 /// The most connections whose callers are not authenticated yet.
 pub const HANDSHAKES_MAX: usize = 64;

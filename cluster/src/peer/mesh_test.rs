@@ -1,5 +1,6 @@
 //! Tests the limits of real connections over loopback, and the effect of a broken network on calls.
 
+mod abandoned;
 mod authentication;
 mod idle;
 mod local_nodes;

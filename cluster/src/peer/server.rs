@@ -21,14 +21,13 @@ use tokio_util::sync::CancellationToken;
 use crate::id::NodeId;
 use crate::peer::authority::PeerName;
 use crate::peer::incoming::Incoming;
-use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, CONNECTIONS_MIN, CONNECTIONS_PER_NODE, HANDSHAKES_MAX, LogThrottle};
+use crate::peer::limits::{
+    CALLS_IN_FLIGHT_MAX, CONNECTIONS_MIN, CONNECTIONS_OF_ONE_NODE_MAX, CONNECTIONS_PER_NODE, HANDSHAKES_MAX,
+    LogThrottle,
+};
 use crate::peer::mesh::Mesh;
 use crate::peer::tls::Socket;
 use crate::peer::{Caller, Handlers, tls};
-
-/// The most connections from one node. This is twice its lanes, to allow for connections that the node has dropped
-/// without this side noticing.
-const CONNECTIONS_OF_ONE_NODE_MAX: usize = 12;
 
 pub(super) struct Server {
     pub mesh: Mesh,
