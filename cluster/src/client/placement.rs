@@ -203,6 +203,12 @@ impl Placement {
             && self.disk_kinds.get(&node).is_some_and(|record| record.free_bytes_needed.is_some())
     }
 
+    /// Returns the voters of the group that are not on the machine of `node`.
+    pub(crate) fn voters_elsewhere(&self, group: GroupId, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let host_of = move |node: NodeId| self.nodes.get(&node).map(|record| record.host);
+        self.voters(group).iter().copied().filter(move |voter| host_of(*voter) != host_of(node))
+    }
+
     /// Returns whether a move of the group to `target` needs a disk that `lacks_space`.
     pub fn waits_for_space(&self, record: &GroupRecord, target: &[NodeId]) -> bool {
         target.iter().any(|node| !record.voters.contains(node) && self.lacks_space(*node))

@@ -43,6 +43,15 @@ impl ProposalAdmission {
         Ok(())
     }
 
+    /// Checks that a command has not waited for long in this node, which is to relay it. The leader accepts a relayed
+    /// command of any age, but the sweep may have freed its blob.
+    pub fn admit_relayed(&self, command: &Command) -> Result<()> {
+        if is_old(command, self.clock.range()) {
+            return Err(Error::new(ErrorKind::Unavailable, "the proposal is too old to be relayed"));
+        }
+        Ok(())
+    }
+
     /// Checks that the leader's disk accepts the change. Fails with `Full`, or with the reason why the disk accepts no
     /// writes. An admitted change counts as load of its owner.
     pub fn admit(&self, group: &Group, change: &Change) -> Result<()> {
@@ -73,8 +82,11 @@ impl ProposalAdmission {
 /// writes expire early. A retry keeps its time, however old that is.
 fn is_timely(command: &Command, now: TimeRange) -> bool {
     let may_be_early = command.retry || matches!(command.change, Change::System(_) | Change::Group { .. });
-    command.date_ms() <= now.latest_ms + FAR_OFF_MS
-        && (may_be_early || command.date_ms() >= now.earliest_ms.saturating_sub(FAR_OFF_MS))
+    command.date_ms() <= now.latest_ms + FAR_OFF_MS && (may_be_early || !is_old(command, now))
+}
+
+fn is_old(command: &Command, now: TimeRange) -> bool {
+    command.date_ms() < now.earliest_ms.saturating_sub(FAR_OFF_MS)
 }
 
 /// Classifies a change by the free space that it needs. A full disk refuses only changes that add user data to it. With

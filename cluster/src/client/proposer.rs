@@ -21,7 +21,7 @@ use crate::peer::Method;
 
 /// The timeout of one attempt, which is longer than a commit takes on a busy disk. A leader that cannot reach a
 /// majority never answers. Another attempt under the same id, on another node, then finds out the outcome.
-const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(2);
+pub(super) const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(crate) struct Proposer {
@@ -92,13 +92,35 @@ impl Proposer {
             return Err(Error::new(ErrorKind::Unavailable, "the write took too long to reach the group of its name"));
         }
         let mut encoded = command.encode_at(self.level());
+        let was_retry = command.retry;
         let mut may_be_applied = false;
         loop {
             self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_be_applied))?;
             // Looked up for each attempt: the owner may have moved to another group. The request id stays the same.
             let group = self.routing.group_of(&command.change);
-            let error = match self.attempt(group, &command.change, encoded.clone(), attempts.number()).await {
+            let leader = self.routing.leader(group, attempts.number());
+            let relay = leader.and_then(|leader| self.routing.relay_to(group, leader, attempts.number()));
+            // A relay that was paused may pass the command on long after a later attempt. The group applies it only
+            // once even then, because it refuses a retry that it may have forgotten.
+            let is_retry = was_retry || may_be_applied || relay.is_some();
+            if is_retry != command.retry {
+                command.retry = is_retry;
+                encoded = command.encode_at(self.level());
+            }
+            let attempt = match relay {
+                Some(relay) => self.send(relay, Method::RELAY_PROPOSAL, group, encoded.clone()).await,
+                None => self.propose_on(leader, group, &command.change, encoded.clone()).await,
+            };
+            let error = match attempt {
                 Ok(Outcome::Refused(Refusal::OwnerElsewhere)) => owner_elsewhere_error(group),
+                // Only the relay has made it a retry. There may be a new leader that this node reaches itself.
+                Ok(Outcome::Refused(Refusal::RequestTooOld)) if !was_retry && !may_be_applied => {
+                    self.routing.set_leader_hint(group, None);
+                    Error::new(
+                        ErrorKind::Unavailable,
+                        format!("the write is too old to be relayed to group {}", group.0),
+                    )
+                }
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
             };
@@ -110,21 +132,23 @@ impl Proposer {
             if !attempts.next(self.routing.reaches_majority(group)).await {
                 return Err(with_unknown_outcome(error, may_be_applied));
             }
-            if may_be_applied && !command.retry {
-                command.retry = true;
-                encoded = command.encode_at(self.level());
-            }
         }
     }
 
-    async fn attempt(&self, group: GroupId, change: &Change, command: Bytes, number: u32) -> Result<Outcome> {
-        let Some(leader) = self.routing.leader(group, number) else {
+    async fn propose_on(
+        &self,
+        leader: Option<NodeId>,
+        group: GroupId,
+        change: &Change,
+        command: Bytes,
+    ) -> Result<Outcome> {
+        let Some(leader) = leader else {
             return Err(Error::new(ErrorKind::Unavailable, format!("no disk is known to hold group {}", group.0)));
         };
         if leader == self.routing.node {
             self.propose_locally(group, change, command).await
         } else {
-            self.send(leader, group, command).await
+            self.send(leader, Method::PROPOSE, group, command).await
         }
     }
 
@@ -143,29 +167,27 @@ impl Proposer {
         }
     }
 
-    async fn send(&self, leader: NodeId, group: GroupId, command: Bytes) -> Result<Outcome> {
+    async fn send(&self, node: NodeId, method: Method, group: GroupId, command: Bytes) -> Result<Outcome> {
         let request = vec![ProposeRequest { group }.to_bytes(), command];
-        let answer = match self.routing.peers.call(leader, Method::PROPOSE, request, ATTEMPT_TIME_MAX).await {
+        let answer = match self.routing.peers.call(node, method, request, ATTEMPT_TIME_MAX).await {
             Ok(answer) => ProposeAnswer::from_bytes(&answer)?,
             Err(error) => {
                 self.routing.set_leader_hint(group, None);
                 // The node does not have the group.
                 let kind = if error.kind() == ErrorKind::NotFound { ErrorKind::NotLeader } else { error.kind() };
-                return Err(Error::caused_by(
-                    kind,
-                    format!("propose in group {} on disk {}", group.0, leader.0),
-                    error,
-                ));
+                return Err(Error::caused_by(kind, format!("propose in group {} on disk {}", group.0, node.0), error));
             }
         };
         match answer {
             ProposeAnswer::Decided { outcome } => {
-                self.routing.set_leader_hint(group, Some(leader));
+                if method == Method::PROPOSE {
+                    self.routing.set_leader_hint(group, Some(node));
+                }
                 Ok(outcome)
             }
             ProposeAnswer::NotLeader { leader: other } => {
                 self.routing.set_leader_hint(group, other);
-                Err(Error::new(ErrorKind::NotLeader, format!("disk {} does not lead group {}", leader.0, group.0)))
+                Err(Error::new(ErrorKind::NotLeader, format!("disk {} does not lead group {}", node.0, group.0)))
             }
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use onggi_types::format::Level;
 use parking_lot::Mutex;
 
 use crate::client::SystemReplica;
@@ -15,6 +16,9 @@ use crate::id::{GroupId, NodeId};
 use crate::metadata::command::Change;
 use crate::peer::Peers;
 use crate::raft::{Group, GroupSet};
+
+/// Earlier releases do not answer `Method::RELAY_PROPOSAL`.
+const RELAY_LEVEL: Level = Level(4);
 
 /// Cheap to clone; all clones share what they learn about leaders.
 #[derive(Clone)]
@@ -69,15 +73,46 @@ impl Routing {
         if replica.is_participating() { Ok(replica) } else { Err(failed()) }
     }
 
-    /// Returns this node's replica of the group, if it keeps up with the leader. For the system group, that may
-    /// be the replica of another disk of this process.
+    /// Returns this node's replica of the group, if it keeps up with the leader and can ask it for a read index. For the
+    /// system group, that may be the replica of another disk of this process.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
-        if group == GroupId::SYSTEM && !self.system.reads_own() {
-            return self.system.holder().filter(|holder| holder.is_up_to_date());
+        let replica = if group == GroupId::SYSTEM && !self.system.reads_own() {
+            self.system.holder().filter(|holder| holder.is_up_to_date())?
+        } else {
+            let own = self.local_group(group).ok()?;
+            let is_behind = own.is_stalled() || own.is_catching_up() || own.is_overdue();
+            (!is_behind && !own.is_joining() && !own.is_leaving()).then_some(own)?
+        };
+        (!self.is_cut_off(&replica)).then_some(replica)
+    }
+
+    /// Returns whether the replica has lost contact with its leader, while a voter on another machine may have contact.
+    fn is_cut_off(&self, replica: &Group) -> bool {
+        let is_leader_down = replica.leader_hint().is_some_and(|leader| !self.is_up(leader));
+        let lacks_leader = if replica.id() == GroupId::SYSTEM {
+            // A machine serves nothing while this replica is outdated, because it takes the placement and the master key
+            // from there. A follower feeds it.
+            is_leader_down && replica.is_up_to_date()
+        } else {
+            is_leader_down || replica.misses_leader()
+        };
+        lacks_leader && !self.reachable_remote_voters(replica.id()).is_empty()
+    }
+
+    /// Returns a voter that may be able to pass a proposal on to `leader`, if this node cannot reach the leader itself.
+    /// It is a different one for each attempt.
+    pub fn relay_to(&self, group: GroupId, leader: NodeId, attempt: u32) -> Option<NodeId> {
+        if self.is_up(leader) || self.level.current() < RELAY_LEVEL {
+            return None;
         }
-        let replica = self.local_group(group).ok()?;
-        let is_behind = replica.is_stalled() || replica.is_catching_up() || replica.is_overdue();
-        (!is_behind && !replica.is_joining() && !replica.is_leaving()).then_some(replica)
+        let relays = self.reachable_remote_voters(group);
+        (attempt as usize).checked_rem(relays.len()).map(|index| relays[index])
+    }
+
+    /// Leaves out the disks of this machine, because they have the same network.
+    fn reachable_remote_voters(&self, group: GroupId) -> Vec<NodeId> {
+        let placement = self.placement.current();
+        placement.voters_elsewhere(group, self.node).filter(|voter| self.is_up(*voter)).collect()
     }
 
     /// Returns the leader of the group if it is known, and otherwise one of its voters, a different one for each
@@ -92,8 +127,14 @@ impl Routing {
     /// Returns another node that can answer a read of the group. Any voter can, but a split for load depends on the
     /// reads that the leader has counted. Retries ignore the leader's hint, which other reads may have set again.
     pub fn node_to_read_on(&self, group: GroupId, attempt: u32) -> Option<NodeId> {
-        let leader = self.remote_leader(group, attempt).filter(|leader| attempt == 0 && self.is_fast(*leader));
-        leader.or_else(|| self.voter(group, attempt, Some(self.node)))
+        let first_choice = match self.remote_leader(group, attempt) {
+            Some(leader) if attempt == 0 && self.is_fast(leader) => Some(leader),
+            Some(leader) if attempt == 0 && !self.is_up(leader) => {
+                self.reachable_remote_voters(group).into_iter().find(|voter| self.is_fast(*voter))
+            }
+            _ => None,
+        };
+        first_choice.or_else(|| self.voter(group, attempt, Some(self.node)))
     }
 
     /// Returns the leader of a group of which this node has no current replica, if it is known.

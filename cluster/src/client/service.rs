@@ -1,5 +1,5 @@
 //! Metadata service: answers the proposals, read index requests and remote views that other nodes send to this node's
-//! groups. Only a view may ask a third node, for its read index, so calls never form a cycle.
+//! groups. Only a view and a relayed proposal may call a third node, which is the leader, so calls never form a cycle.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use crate::blocking;
 use crate::client::open_views::OpenViews;
 use crate::client::prefetch::{Prefetch, Prefetched};
 use crate::client::proposal_checks::ProposalAdmission;
+use crate::client::proposer::ATTEMPT_TIME_MAX;
 use crate::client::reader::Reader;
 use crate::client::remote_view::{CALL_TIME_MAX, page};
 use crate::client::routing::Routing;
@@ -48,6 +49,7 @@ pub(crate) fn with_metadata_handlers(
     let service = Arc::new(MetadataService { routing, admission, reader, views });
     handlers
         .with(Method::PROPOSE, method_handler(&service, MetadataService::propose))
+        .with(Method::RELAY_PROPOSAL, method_handler(&service, MetadataService::relay_proposal))
         .with(Method::READ_INDEX, method_handler(&service, MetadataService::read_index))
         .with(Method::HAS_VOTE, method_handler(&service, MetadataService::has_vote))
         .with(Method::AWAIT_REPLICAS, method_handler(&service, MetadataService::await_replicas))
@@ -71,11 +73,16 @@ where
     move |_from, payload| Box::pin(method(service.clone(), payload))
 }
 
+/// Returns the group of a proposal, and its encoded command.
+fn split_proposal(payload: &Bytes) -> Result<(GroupId, Bytes)> {
+    let mut decoder = Decoder::new(payload);
+    let ProposeRequest { group } = Record::decode(&mut decoder)?;
+    Ok((group, payload.slice(payload.len() - decoder.remaining()..)))
+}
+
 impl MetadataService {
     async fn propose(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
-        let mut decoder = Decoder::new(&payload);
-        let ProposeRequest { group } = Record::decode(&mut decoder)?;
-        let command = payload.slice(payload.len() - decoder.remaining()..);
+        let (group, command) = split_proposal(&payload)?;
         let replica = self.group(group)?;
         let decoded = Command::decode(&command)?;
         self.admission.admit_time(&replica, &decoded)?;
@@ -88,6 +95,22 @@ impl MetadataService {
             Err(error) => return Err(error),
         };
         Ok(vec![answer.to_bytes()])
+    }
+
+    /// Passes a proposal on to the leader, for a node that cannot reach it.
+    async fn relay_proposal(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
+        let (group, command) = split_proposal(&payload)?;
+        let replica = self.group(group)?;
+        self.admission.admit_relayed(&Command::decode(&command)?)?;
+        // Usually the leader has died. A call to it would delay the proposer, and leave the outcome unknown.
+        let leader = if replica.hears_leader() { replica.leader_hint() } else { None };
+        match leader {
+            Some(leader) if leader == self.routing.node => self.propose(payload).await,
+            Some(leader) => {
+                Ok(vec![self.routing.peers.call(leader, Method::PROPOSE, vec![payload], ATTEMPT_TIME_MAX).await?])
+            }
+            None => Ok(vec![ProposeAnswer::NotLeader { leader: None }.to_bytes()]),
+        }
     }
 
     async fn read_index(self: Arc<Self>, payload: Bytes) -> Result<Payload> {

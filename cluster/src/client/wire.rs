@@ -5,7 +5,7 @@ use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::outcome::Outcome;
 
-/// The request of `PROPOSE`. The command's bytes follow it.
+/// The request of `PROPOSE` and `RELAY_PROPOSAL`. The command's bytes follow it.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("propose request")]
 pub struct ProposeRequest {

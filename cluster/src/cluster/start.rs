@@ -45,7 +45,7 @@ use crate::metadata::{membership, volume};
 use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
 use crate::placement::mover::{GoneNodes, LocalGroups, read_placement, replace_addresses};
 use crate::placement::{LoadReporter, NodeComponents, SystemFeed, load_partition_map};
-use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups};
+use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups, system_index};
 use crate::recovery::positions_handler;
 
 const LOSS_POLL: Duration = Duration::from_millis(250);
@@ -185,7 +185,7 @@ impl StartingCluster {
                 opened = self.open_current_groups(&mut local_groups) => opened?,
                 Err(refused) = self.announce() => return Err(refused),
                 // This never ends.
-                () = self.feed.clone().run() => {}
+                () = self.feed.clone().run_during_start() => {}
             }
         }
         Ok(local_groups)
@@ -243,14 +243,18 @@ impl StartingCluster {
         let read = move |view: &dyn MetadataView| {
             // With the feed, the placement is read once for the process. A new disk learns that while this read waits.
             let placement = if system.uses_feed() { None } else { Placement::read(view)? };
-            Ok((membership::query::levels(view)?.cluster, placement))
+            Ok((membership::query::levels(view)?.cluster, placement, system_index(view)?))
         };
-        match metadata.read(Route::System, read).await? {
-            (level, None) if metadata.system_replica().uses_feed() => {
-                Ok((level, self.options.host.placement.read_linearizable(metadata).await?))
-            }
-            (level, placement) => Ok((level, placement.map(Arc::new))),
-        }
+        let (level, placement, index) = metadata.read(Route::System, read).await?;
+        let own = self.parts.groups.system();
+        let is_followed = own.is_participating() && !own.is_stalled() && !own.uses_feed();
+        let placement = match placement {
+            None if own.uses_feed() => self.options.host.placement.read_linearizable(metadata).await?,
+            // This was read on another disk. Later placements come from the own replica, and must not be older.
+            Some(_) if is_followed && own.applied_index() < index => None,
+            placement => placement.map(Arc::new),
+        };
+        Ok((level, placement))
     }
 }
 

@@ -177,6 +177,7 @@ methods! {
     SYSTEM_FEED = 74 Control,
     SYSTEM_LEARNER = 75 Control,
     PROPOSE = 32 Control,
+    RELAY_PROPOSAL = 34 Control,
     READ_INDEX = 33 Control,
     HAS_VOTE = 156 Control,
     AWAIT_REPLICAS = 157 Control,

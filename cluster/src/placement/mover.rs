@@ -28,7 +28,7 @@ use crate::error::Result;
 use crate::id::NodeId;
 use crate::metadata::membership::{NodeRecord, NodeState};
 use crate::peer::{AddressBook, PeerEntry};
-use crate::raft::Group;
+use crate::raft::{Group, system_index};
 
 pub use gone_nodes::GoneNodes;
 pub use group_mover::{GroupMover, HasBytes};
@@ -104,11 +104,10 @@ impl PlacementUpdater {
                 self.follow_shared().await;
                 is_ahead = true;
             }
-            let was_stalled = self.system.is_stalled();
-            match self.metadata.read(Route::System, |view| Placement::read(view)).await {
-                Ok(placement) => {
+            match self.metadata.read(Route::System, |view| Ok((system_index(view)?, Placement::read(view)?))).await {
+                Ok((index, placement)) => {
                     self.publish(placement.map(Arc::new));
-                    is_ahead = was_stalled || self.system.is_stalled() || self.system.uses_feed();
+                    is_ahead = self.system.applied_index() < index;
                 }
                 Err(error) => tracing::debug!(%error, "cannot read on another disk where the groups are"),
             }

@@ -47,6 +47,7 @@ pub(crate) struct SystemFeed {
     has_fed_state: Arc<AtomicBool>,
     /// The disk's peer address in that state.
     stored_address: Option<String>,
+    is_starting: bool,
     feeder: Option<Feeder>,
     /// The calls that have failed in a row.
     failures: u32,
@@ -77,10 +78,17 @@ impl SystemFeed {
             copies_to_every_disk,
             has_fed_state: Arc::new(AtomicBool::new(has_fed_state)),
             stored_address: stored.nodes.get(&parts.node).map(|record| record.peer_address.clone()),
+            is_starting: false,
             feeder: None,
             failures: 0,
             choices: 0,
         }
+    }
+
+    /// Like `run`, but takes no entries unless the cluster uses the feed. The leader must first see the log as it is, to
+    /// notice if it has lost entries.
+    pub async fn run_during_start(self) {
+        Self { is_starting: true, ..self }.run().await;
     }
 
     /// Runs until dropped.
@@ -113,8 +121,8 @@ impl SystemFeed {
                 || own.lacks_promised_entries()
                 || needs_state && !self.has_fed_state.load(Ordering::Relaxed)
         } else {
-            // The feed may have begun while this machine was away, or before it joined.
-            is_holder && own.misses_leader()
+            // The feed may have begun while this machine was away, or the link to the leader may be broken.
+            (is_holder || !self.is_starting) && own.misses_leader()
         };
         needs_entries && own.takes_entries() && !own.is_sent_entries()
     }
@@ -164,13 +172,18 @@ impl SystemFeed {
             }
         };
         let answer = FeedAnswer::from_bytes(&answer)?;
-        self.system.set_uses_feed(true);
         let leader = answer.leader;
+        if answer.is_feed_on {
+            self.system.set_uses_feed(true);
+        } else if self.is_starting || self.peers.is_up(leader) {
+            return Err(Error::new(ErrorKind::Unavailable, "the leader sends the entries itself"));
+        }
+        let is_feed_on = answer.is_feed_on;
         match own.accept_feed(answer).await? {
-            FeedOutcome::CaughtUp => self.has_fed_state.store(true, Ordering::Relaxed),
+            FeedOutcome::CaughtUp => self.has_fed_state.store(is_feed_on, Ordering::Relaxed),
             FeedOutcome::Partial => {}
             FeedOutcome::Stuck => {
-                if !feeder.is_preferred {
+                if is_feed_on && !feeder.is_preferred {
                     self.peers.call(leader, Method::SYSTEM_LEARNER, Payload::new(), CALL_LIMIT).await?;
                     // The leader adds its learners in batches.
                     sleep(INTERVAL).await;
@@ -188,8 +201,13 @@ impl SystemFeed {
         Feeder { node, is_preferred: preferred.is_some(), until: Instant::now() + FEEDER_KEPT_FOR }
     }
 
-    /// Returns the holder of this process, or for the holder itself, its feeder in the tree.
+    /// Returns the holder of this process, or for the holder itself, its feeder in the tree. Without the feed, it returns
+    /// a voter on another machine.
     fn preferred_feeder(&self) -> Option<NodeId> {
+        if !self.system.uses_feed() {
+            let placement = self.placement.current();
+            return placement.voters_elsewhere(GroupId::SYSTEM, self.node).find(|node| self.peers.is_up(*node));
+        }
         let holder = self.system.holder()?;
         if holder.node() != self.node {
             return Some(holder.node());
@@ -237,7 +255,9 @@ impl SystemFeed {
 async fn answer_feed(system: SystemReplica, from: Caller, request: Bytes) -> Result<Payload> {
     let request = FeedRequest::from_bytes(&request)?;
     let replica = system.replica();
-    if !system.uses_feed() || !replica.is_up_to_date() || from == Caller::Node(replica.node()) {
+    // Without the feed, replicas have no order, so two that are cut off could keep each other "up to date".
+    let has_source = system.uses_feed() || replica.hears_leader();
+    if !has_source || !replica.is_up_to_date() || from == Caller::Node(replica.node()) {
         return Err(Error::new(ErrorKind::Unavailable, "this disk does not feed the system group at the moment"));
     }
     Ok(vec![replica.answer_feed(&request).await?.to_bytes()])

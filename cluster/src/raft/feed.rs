@@ -59,6 +59,8 @@ pub struct FeedRequest {
 #[record("committed entries")]
 pub struct FeedAnswer {
     pub leader: NodeId,
+    /// Whether the cluster uses the feed. If not, the entries are only for a replica that cannot reach the leader.
+    pub is_feed_on: bool,
     /// The index after the last entry that the feeder has applied.
     applied_next: u64,
     /// An encoded append, or `None` if the feeder's log no longer has the entries.
@@ -210,7 +212,8 @@ impl Group {
             let leader_commit = entries.last().map(|entry| entry.log_id).or(prev_log_id);
             concatenate(encode_append(self.id, &AppendRequest { vote, prev_log_id, entries, leader_commit })).into()
         });
-        Ok(FeedAnswer { leader: NodeId(vote.leader_id.node_id), applied_next: applied.index + 1, append })
+        let leader = NodeId(vote.leader_id.node_id);
+        Ok(FeedAnswer { leader, is_feed_on: self.uses_feed(), applied_next: applied.index + 1, append })
     }
 
     /// Returns the first entries from `next` up to `applied`, with the id of the entry before them, or `None` if they

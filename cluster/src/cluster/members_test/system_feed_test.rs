@@ -2,6 +2,7 @@
 //! Unless a test says otherwise, only the first three machines have a weight, so no other one gets a voter.
 
 mod addresses;
+mod broken_link;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
